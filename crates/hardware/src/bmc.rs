@@ -321,6 +321,16 @@ pub trait Bmc: Debug + Send + Sync {
         Box::pin(std::future::ready(Ok(())))
     }
 
+    /// The progress of the current boot. Read-only.
+    fn boot_status(&self) -> Outcome<'_, crate::BootStatus> {
+        Box::pin(async { Ok(crate::BootStatus { is_on: self.is_on().await?, stage: None }) })
+    }
+
+    /// Whether a virtual drive holds a medium; `None` if the machine boots from none. Read-only.
+    fn has_medium(&self) -> Outcome<'_, Option<bool>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
     /// Makes the later calls part of `scope`. Without one, each call reads the machine anew.
     fn enter(&mut self, _scope: crate::Scope) {}
 

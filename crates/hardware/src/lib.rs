@@ -36,4 +36,4 @@ pub use health::{Health, HealthReport, LogEntry, Sensor};
 pub use inventory::{Disk, Interface, Inventory, Summary};
 pub use raid::{StorageListing, Volume, WantedVolume};
 pub use scope::{Exchange, Scope};
-pub use system::{BootMode, SystemInfo};
+pub use system::{BootMode, BootStatus, SystemInfo};

@@ -23,3 +23,13 @@ pub struct SystemInfo {
     /// Whether the boot progress says that an operating system runs.
     pub is_os_running: Option<bool>,
 }
+
+/// The progress of a boot, as the BMC reports it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct BootStatus {
+    /// Whether the machine is on.
+    pub is_on: bool,
+    /// Redfish's name for the latest stage, such as `MemoryInitializationStarted`.
+    pub stage: Option<String>,
+}

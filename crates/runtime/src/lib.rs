@@ -6,6 +6,7 @@
 mod backoff;
 pub mod codec;
 pub mod config;
+pub mod contacts;
 pub mod disk;
 pub mod monitor;
 #[cfg(feature = "http-client")]

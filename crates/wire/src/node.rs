@@ -116,6 +116,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             what: wait.what,
             since: Some(time::to_proto(wait.since)),
             until: wait.until.map(time::to_proto),
+            ..Default::default()
         }),
         claim: node.claim.as_ref().map(claim_to_proto),
         deployment: node.deployment.as_deref().map(deployment::to_proto),

@@ -85,6 +85,7 @@ fn status(state: &State, rollout: &Rollout) -> v1::RolloutStatus {
             what: wait.what,
             since: Some(time::to_proto(wait.since)),
             until: wait.until.map(time::to_proto),
+            ..Default::default()
         }),
         nodes: Vec::new(),
         created_by: rollout.created_by.clone(),

@@ -331,17 +331,18 @@ impl From<Concurrency> for ConcurrencyLimits {
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AgentLimits {
-    /// A machine whose agent has not called back this long after power on is power-cycled.
+    /// The time that a boot may take without progress, unless the site or the node sets
+    /// `boot_seconds`.
     pub boot_seconds: u64,
     /// A machine whose agent is silent for this long during a task is rebooted.
     pub silence_seconds: u64,
 }
 
 impl Default for AgentLimits {
-    /// Servers take up to ten minutes through firmware and network boot. An agent that lost its conductor is back
+    /// Large servers take up to 40 minutes to start. An agent that lost its conductor is back
     /// within seconds, so two minutes of silence mean that it is gone.
     fn default() -> Self {
-        Self { boot_seconds: 600, silence_seconds: 120 }
+        Self { boot_seconds: 2700, silence_seconds: 120 }
     }
 }
 

@@ -9,6 +9,7 @@
 
 mod agent;
 mod bmc;
+mod boots;
 mod cluster;
 mod config;
 mod http;

@@ -19,6 +19,8 @@ struct Boards {
     waiting: HashMap<NodeId, Progress>,
     /// The errors that steps retry.
     retries: HashMap<NodeId, String>,
+    /// The evidence of the boots that steps wait for.
+    boots: HashMap<NodeId, String>,
 }
 
 impl ProgressBoard {
@@ -34,6 +36,13 @@ impl ProgressBoard {
         let retries = &mut self.lock().retries;
         retries.remove(&node);
         retries.extend(error.map(|error| (node, error)));
+    }
+
+    /// Shows or removes what was seen of a node's boot.
+    pub(crate) fn note_boot(&self, node: NodeId, summary: Option<String>) {
+        let boots = &mut self.lock().boots;
+        boots.remove(&node);
+        boots.extend(summary.map(|summary| (node, summary)));
     }
 
     /// Bytes that a node's step has done and received so far; none while it does not tell.
@@ -57,6 +66,9 @@ impl ProgressBoard {
         let mut running = boards.running.clone();
         for (node, error) in &boards.retries {
             running.entry(*node).or_default().retried_error.clone_from(error);
+        }
+        for (node, summary) in &boards.boots {
+            running.entry(*node).or_default().boot.clone_from(summary);
         }
         entries(&running)
     }

@@ -245,6 +245,9 @@ fn waiting(status: &NodeStatus) -> String {
     if waiting.until.is_some() {
         text += &format!(", until {} at most", quantity::instant(waiting.until.as_ref()));
     }
+    if !waiting.boot_progress.is_empty() {
+        text += &format!("; this boot: {}", waiting.boot_progress);
+    }
     text
 }
 

@@ -148,7 +148,7 @@ pub(crate) struct DeploymentArguments {
     /// End the deployment only when the system has reported in, and show its address. Implies --wait
     #[arg(long, group = "waits", help_heading = "Waiting")]
     pub(crate) wait_for_boot: bool,
-    /// Timeout for the system to report in.
+    /// Timeout for the system to report in. The default gives way to a longer `boot_seconds`.
     #[arg(long, value_name = "DURATION", value_parser = crate::arguments::duration, default_value = "30m", requires = "wait_for_boot", help_heading = "Waiting")]
     boot_timeout: std::time::Duration,
     #[command(flatten)]

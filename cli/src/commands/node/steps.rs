@@ -66,6 +66,9 @@ pub(crate) fn live(node: &Node, now: SystemTime) -> Vec<String> {
         if waiting.until.is_some() {
             line += &format!(", until {} at most", quantity::instant(waiting.until.as_ref()));
         }
+        if !waiting.boot_progress.is_empty() {
+            line += &format!("; this boot: {}", waiting.boot_progress);
+        }
         lines.push(style(line).dim().for_stderr().to_string());
     }
     if let Some(message) = message(status) {
@@ -187,6 +190,7 @@ mod tests {
                     what: "the agent to write the image".into(),
                     since: at(102),
                     until: at(3702),
+                    ..WaitingOn::default()
                 }),
                 ..NodeStatus::default()
             }),

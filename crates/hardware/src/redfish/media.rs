@@ -171,6 +171,14 @@ impl Machine {
         Ok(())
     }
 
+    pub(super) async fn holds_medium(&self) -> Result<Option<bool>, HardwareError> {
+        if self.boots_by_http {
+            return Ok(None);
+        }
+        let drives = self.drives(&self.system().await?).await?;
+        Ok(Some(drives.iter().any(|drive| drive.is_inserted().unwrap_or(true))))
+    }
+
     /// Changes the medium in the CD drive, and nothing else.
     pub(super) async fn change_cd(
         &self,

@@ -312,6 +312,14 @@ impl Bmc for Machine {
         .boxed()
     }
 
+    fn boot_status(&self) -> Outcome<'_, crate::BootStatus> {
+        self.read_boot_status().boxed()
+    }
+
+    fn has_medium(&self) -> Outcome<'_, Option<bool>> {
+        self.holds_medium().boxed()
+    }
+
     fn enter(&mut self, scope: crate::Scope) {
         self.service.scope = Some(scope);
     }

@@ -4,9 +4,9 @@ use serde_json::Value;
 
 use super::answer::Request;
 use super::resource::Resource;
-use super::{Machine, boot, firmware};
+use super::{Machine, boot, firmware, power};
 use crate::profile::{Names, Profile};
-use crate::{HardwareError, SystemInfo};
+use crate::{BootStatus, HardwareError, Scope, SystemInfo};
 
 /// Where the systems are when the service root does not say.
 const SYSTEMS_USUAL: &str = "/redfish/v1/Systems";
@@ -29,6 +29,17 @@ impl Machine {
                 .map(|state| state == "OSRunning"),
             ..identity(&system)
         })
+    }
+
+    pub(super) async fn read_boot_status(&self) -> Result<BootStatus, HardwareError> {
+        self.service.scope.iter().for_each(Scope::forget);
+        let system = self.system().await?;
+        let stage = match system.label("/BootProgress/LastState").as_str() {
+            "" | "None" => None,
+            "OEM" => Some(format!("OEM {}", system.label("/BootProgress/OemLastState"))),
+            stage => Some(stage.to_owned()),
+        };
+        Ok(BootStatus { is_on: power::state(&system)? != power::OFF, stage })
     }
 
     /// The vendor profile that the node names, or else the one that matches the BMC.

@@ -24,6 +24,7 @@ use tonic::transport::server::Connected;
 
 use super::places::{Place, Places};
 use super::{Answering, Transport};
+use crate::contacts::{self, Contact};
 
 /// The timeout for a handshake. A slow machine can need seconds, and some clients do not retry.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(30);
@@ -185,6 +186,7 @@ async fn shake(
     let refused = |error: &dyn std::fmt::Display| {
         tracing::info!(peer.address = %address, %error, "TLS handshake refused");
     };
+    let local = connection.local_addr();
     match tokio::time::timeout(HANDSHAKE_LIMIT, acceptor.accept(connection)).await {
         Ok(Ok(tls)) => {
             let certificate = tls.get_ref().1.peer_certificates().and_then(<[_]>::first);
@@ -194,6 +196,11 @@ async fn shake(
         }
         Ok(Err(error)) => {
             refused(&error);
+            // A connection that is only closed is a health check or a port scan.
+            if let (io::ErrorKind::InvalidData, Ok(local)) = (error.kind(), local) {
+                let text = format!("to {local} has failed: {error}");
+                Contact::new(contacts::TLS, Some(address.ip()), "", &text).record();
+            }
             None
         }
         Err(elapsed) => {

@@ -6,6 +6,7 @@ use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::queries::lookup::{self, Evidence, Lookup};
 use bessemer_domain::{CommandBody, Invalid, Reason, State};
 use bessemer_proto::v1;
+use bessemer_runtime::contacts::{self, Contact};
 use bessemer_wire::Failure;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
@@ -54,7 +55,11 @@ impl Api {
         let described = || described(&evidence.addresses, request);
         match lookup::find(&state, &evidence) {
             Lookup::Found(node) => Ok((state.clone(), node.clone())),
-            Lookup::Unknown => Err(Failure::not_found("node", &described())),
+            Lookup::Unknown => {
+                let text = format!("no node has {}", described());
+                Contact::new(contacts::LOOKUP, None, "", &text).record();
+                Err(Failure::not_found("node", &described()))
+            }
             Lookup::Conflict { nodes, message } => {
                 self.record_conflict(&state, &nodes, &message).await;
                 if let Some(node) = lookup::by_boot_token(&state, &evidence) {
@@ -104,7 +109,10 @@ impl Api {
             CommandBody::BindAgent { node: node.id, token_digest: digest(&token), held_digest };
         let caller = Caller::once(format!("agent/{}", node.id));
         // Agents that are not wanted ask again for ever: what would be rejected stays out of the log.
-        state.check(&caller.clone().command(body.clone()))?;
+        state.check(&caller.clone().command(body.clone())).inspect_err(|rejection| {
+            Contact::new(contacts::LOOKUP, None, &node.id.to_string(), &rejection.to_string())
+                .record();
+        })?;
         self.submit(caller, body).await?;
         Ok(token)
     }

@@ -4,6 +4,7 @@
 pub(crate) mod allocation;
 pub(crate) mod api;
 mod bmc;
+mod boot_contacts;
 pub(crate) mod caller;
 pub(crate) mod chassis;
 pub(crate) mod cluster;

@@ -16,7 +16,8 @@ pub(crate) fn tell(
             // A deployment before this one may have had the same step a moment ago.
             status.progress = progress.filter(|progress| {
                 let at = progress.at.as_ref().map(bessemer_wire::time::from_proto);
-                progress.turn.is_none() && at.is_none_or(|at| at >= *started_at)
+                let is_only_boot = progress.step.is_empty() && progress.retried_error.is_empty();
+                progress.turn.is_none() && !is_only_boot && at.is_none_or(|at| at >= *started_at)
             });
         }
         StepStatus::Pending => {
@@ -33,11 +34,12 @@ pub(crate) fn tell(
     }
 }
 
-/// Adds the error that the conductor is retrying to what the node waits for.
+/// Adds the progress of a boot, and the error that is being retried, to what the node waits for.
 pub(crate) fn tell_retry(status: &mut v1::NodeStatus, progress: Option<&v1::Progress>) {
-    if let (Some(progress), Some(waiting_on)) = (progress, &mut status.waiting_on)
-        && !progress.retried_error.is_empty()
-    {
+    let (Some(progress), Some(waiting_on)) = (progress, &mut status.waiting_on) else { return };
+    waiting_on.boot_progress.clone_from(&progress.boot);
+    waiting_on.retried_error.clone_from(&progress.retried_error);
+    if !progress.retried_error.is_empty() {
         waiting_on.what += &format!(" (retrying: {})", progress.retried_error);
     }
 }

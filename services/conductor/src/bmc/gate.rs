@@ -353,6 +353,14 @@ impl Bmc<'_> {
         Ok(self.machine.renew_boot_iso(iso, config_drive, &|| permit.entitled()).await?)
     }
 
+    pub(crate) async fn boot_status(&self) -> Result<hardware::BootStatus, HardwareError> {
+        self.machine.boot_status().await
+    }
+
+    pub(crate) async fn has_medium(&self) -> Result<Option<bool>, HardwareError> {
+        self.machine.has_medium().await
+    }
+
     pub(crate) async fn summary(&self) -> Result<Summary, HardwareError> {
         self.machine.summary().await
     }

@@ -29,9 +29,9 @@ const LEARN_EVERY: Duration = Duration::from_millis(500);
 
 /// One of them.
 #[derive(Debug, Clone)]
-pub(super) struct Member {
+pub(crate) struct Member {
     url: String,
-    pub(super) channel: Channel,
+    pub(crate) channel: Channel,
     /// Whether it is known to vote; one of the configuration that does not is still asked when no other answers.
     votes: bool,
 }
@@ -75,13 +75,13 @@ impl Members {
     }
 
     /// All that vote: one of them leads, or will.
-    pub(super) fn voters(&self) -> Vec<Channel> {
+    pub(crate) fn voters(&self) -> Vec<Channel> {
         let known = self.known();
         known.iter().filter(|member| member.votes).map(|member| member.channel.clone()).collect()
     }
 
     /// The one in use.
-    pub(super) fn current(&self) -> Member {
+    pub(crate) fn current(&self) -> Member {
         let known = self.known();
         known[self.current.load(Ordering::Relaxed) % known.len()].clone()
     }

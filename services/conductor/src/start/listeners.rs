@@ -25,6 +25,7 @@ use crate::agent::python::PythonAgents;
 use crate::agent::sessions::Sessions;
 use crate::bmc::consoles::Consoles;
 use crate::bmc::requests::BmcRequests;
+use crate::boots::{Boots, observe_downloads};
 use crate::cluster::{Cluster, Directory};
 use crate::config::{Config, HttpConfig, HttpsConfig};
 use crate::http::boot_media::BootMedia;
@@ -46,6 +47,7 @@ pub(super) struct Handlers {
     pub(super) sessions: Sessions,
     pub(super) consoles: Consoles,
     pub(super) logs: Logs,
+    pub(super) boots: Boots,
     pub(super) bmc_requests: BmcRequests,
     pub(super) metrics: Metrics,
 }
@@ -242,6 +244,7 @@ fn file_routes(files: &Files, handlers: &Handlers, transport: &Transport) -> Rou
         .merge(network_boot::router(directory.clone(), files.url.clone(), files.ramdisk.clone()))
         .merge(boot_media::router(directory.clone(), Arc::clone(boot_media), transport))
         .merge(kickstart::router(cluster.clone(), directory.clone(), files.url.clone()))
+        .layer(axum::middleware::from_fn_with_state(handlers.boots.clone(), observe_downloads))
 }
 
 async fn serve_files(files: Files, router: Router) {

@@ -37,6 +37,7 @@ use crate::bmc::gate::Gate;
 use crate::bmc::power::PowerControl;
 use crate::bmc::requests::BmcRequests;
 use crate::bmc::{power_sync, sensors};
+use crate::boots::Boots;
 use crate::cluster::replica::Replica;
 use crate::cluster::{
     self, Cluster, Directory, Followers, Heartbeats, Identity, Members, Proposals,
@@ -284,6 +285,7 @@ fn assemble(
         hardware_types: hardware.names().map(str::to_owned).collect(),
         address: listeners.advertised(config.advertised_address),
     };
+    let boots = Boots::new(Arc::clone(&members), registration.address.clone());
     handle.tasks.spawn(hardware.end_sessions(handle.stop.clone()));
     let gate = Gate::new(cluster.clone(), Arc::new(hardware));
     let rejected_logins = Arc::default();
@@ -325,6 +327,7 @@ fn assemble(
         boot_media: Arc::clone(&boot_media),
         progress: progress.clone(),
         logs: logs.clone(),
+        boots: boots.clone(),
         settings,
     };
     let power = PowerControl {
@@ -357,6 +360,7 @@ fn assemble(
         sessions,
         consoles,
         logs,
+        boots,
         bmc_requests: BmcRequests {
             gate,
             readings,

@@ -1,26 +1,32 @@
 //! Getting an agent to run on the machine and call back.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
-use bessemer_domain::model::node::{BootInterface, BootOnce, MachineFact, Node};
+use bessemer_domain::model::node::{BootInterface, BootOnce, MachineFact, Node, PowerState};
 use bessemer_domain::queries::readiness::boots_own_iso;
 use bessemer_domain::{CommandBody, Reason};
 use bessemer_hardware::BootDevice;
 
+use reqwest::Url;
 use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::boot_settings::{self, Booting};
 use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
-use super::{checkpoint, machine};
+use super::{boot_wait, checkpoint, machine};
 use crate::agent::sessions::Session;
 use crate::bmc::boot_source::{base_url, once};
+use crate::boots::{Evidence, Route};
 use crate::http::boot_part::Part;
 use crate::http::network_boot::iso_path;
 
 /// How long a machine may keep running after its BMC has accepted a reset.
 const RESET_DELAY: Duration = Duration::from_secs(10);
+
+/// More requests than it takes to start a machine.
+const START_REQUESTS: u32 = 30;
 
 /// How long an agent that a predecessor may have booted has to come back: it looks up again within seconds.
 pub(super) const RETURN_LIMIT: Duration = Duration::from_secs(15);
@@ -37,28 +43,44 @@ pub(super) async fn connected(
     }
 }
 
-/// The session of a new agent, into which the machine is booted again and again until the step's deadline.
+/// The session of a new agent. A boot that stalls is repeated.
 pub(super) async fn booted(context: &Context, job: &Job) -> Result<Session, Failure> {
-    loop {
-        let is_inherited = boot(context, job).await?;
-        let has_called_back = is_inherited && node_of(context, job)?.agent.is_some();
-        let limit = if has_called_back { RETURN_LIMIT } else { context.settings.limits.boot() };
-        if let Ok(session) = timeout(limit, context.agents.connected(job.node)).await {
-            return Ok(session);
+    let start = || async {
+        let has_called_back = boot(context, job).await? && node_of(context, job)?.agent.is_some();
+        if has_called_back
+            && timeout(RETURN_LIMIT, context.agents.connected(job.node)).await.is_err()
+        {
+            job.note_trouble("the agent has not returned; power-cycling the machine".to_owned());
+            boot(context, job).await?;
         }
-        job.note_trouble(format!(
-            "no agent called back within {} s of power on; power-cycling the machine",
-            limit.as_secs()
-        ));
-    }
+        Ok(())
+    };
+    let arrival = || context.agents.connected(job.node);
+    Box::pin(boot_wait::with_retries(context, job, "no agent called back", start, arrival)).await
+}
+
+/// The session of the agent that the machine is booting; `None` if that boot stalls.
+pub(super) async fn booting(context: &Context, job: &Job) -> Result<Option<Session>, Failure> {
+    Ok(Box::pin(boot_wait::watch(context, job, context.agents.connected(job.node))).await?.ok())
 }
 
 /// Boots the agent or the installer. Returns true if a predecessor had done so already.
 pub(super) async fn boot(context: &Context, job: &Job) -> Result<bool, Failure> {
     let is_inherited = checkpoint::inherits_restart(context, job).await?;
     if !is_inherited {
-        Box::pin(power_cycle(context, job)).await?;
+        // The deadline includes the boots by now, and a BMC that fails must not use that time up.
+        let limit = job.step.limit().max(bmc(context, job)?.request_timeout() * START_REQUESTS);
+        timeout(limit, Box::pin(power_cycle(context, job))).await.map_err(|_| {
+            let message = format!(
+                "gave up on {} after {} s while waiting for the BMC to start the machine; last: {}",
+                job.step,
+                limit.as_secs(),
+                job.trouble().unwrap_or_default()
+            );
+            Failure::new(Reason::TimedOut, message)
+        })??;
     }
+    record_power_on(context, job).await?;
     let done = vec!["agent_reset".to_owned()];
     if node_of(context, job)?.spec.disable_power_off
         && checkpoint::find(context, job, checkpoint::RESTART).as_ref() != Some(&done)
@@ -91,6 +113,8 @@ async fn power_cycle(context: &Context, job: &Job) -> Result<(), Failure> {
     Box::pin(super::network::renew_boot_options(context, job)).await?;
     // Made after that: an IPMI client states the recorded boot mode with every boot device.
     let bmc = bmc(context, job)?;
+    let route = route(&node, own_iso.as_deref())?;
+    context.boots.begin(job.node, Evidence::new(route, bmc_address(&node)));
     // Again from the first, if the last fails: a BMC that was restarted in between holds no medium any more.
     job.persist(async || {
         match &own_iso {
@@ -100,6 +124,44 @@ async fn power_cycle(context: &Context, job: &Job) -> Result<(), Failure> {
         checkpoint::start(context, job, &bmc).await
     })
     .await
+}
+
+fn route(node: &Node, own_iso: Option<&str>) -> Result<Route, Failure> {
+    let server = own_iso.and_then(|url| Url::parse(url).ok());
+    Ok(match (node.spec.boot_interface(), server) {
+        (BootInterface::RedfishVirtualMedia, Some(url)) => {
+            Route::OwnIso(url.origin().ascii_serialization())
+        }
+        (BootInterface::RedfishVirtualMedia, None) => Route::OtherIso,
+        (BootInterface::Ipxe, _) if !node.spec.has_external_boot_server()? => Route::Script,
+        (BootInterface::Ipxe | BootInterface::Http | BootInterface::Fake, _) => Route::Other,
+    })
+}
+
+/// `None` if the node names its BMC by a host name.
+fn bmc_address(node: &Node) -> Option<IpAddr> {
+    let address = node.spec.driver_info.get("redfish_address")?.as_str()?;
+    let address = address.split_once("://").map_or(address, |it| it.1);
+    let url = Url::parse(&format!("https://{address}")).ok()?;
+    url.host_str()?.trim_matches(['[', ']']).parse().ok()
+}
+
+/// A boot takes minutes, during which the node must not show its machine as off.
+async fn record_power_on(context: &Context, job: &Job) -> Result<(), Failure> {
+    let node = node_of(context, job)?;
+    let is_due = node.power.state != Some(PowerState::On) && node.power.request.is_none();
+    if is_due && !machine::is_simulated(&node) {
+        let result = Ok(PowerState::On);
+        let report = CommandBody::ReportPower {
+            node: job.node,
+            epoch: job.epoch.0,
+            requested_at: None,
+            result,
+        };
+        let recorded = context.cluster.propose(report).await;
+        recorded.map_err(|rejection| Failure::new(Reason::ClaimLost, rejection.to_string()))?;
+    }
+    Ok(())
 }
 
 async fn forget_agent(context: &Context, job: &Job) -> Result<(), Failure> {

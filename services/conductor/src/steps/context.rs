@@ -17,6 +17,7 @@ use super::job::{Failure, Job};
 use super::programs::Programs;
 use crate::agent::sessions::Agents;
 use crate::bmc::gate::{Bmc, Gate};
+use crate::boots::Boots;
 use crate::cluster::Cluster;
 use crate::config::{
     AgentLimits, AnacondaConfig, AnsibleConfig, FastTrackConfig, InspectionConfig,
@@ -39,6 +40,7 @@ pub(crate) struct Context {
     pub(crate) boot_media: Arc<BootMedia>,
     pub(crate) progress: ProgressBoard,
     pub(crate) logs: Logs,
+    pub(crate) boots: Boots,
     pub(crate) settings: Settings,
 }
 

@@ -9,7 +9,10 @@ use tokio::time::sleep;
 
 use super::context::{Context, deploy_plan, try_bmc};
 use super::job::{Failure, Job};
-use super::{checkpoint, machine};
+use super::{boot_wait, checkpoint, machine};
+
+/// The default of `--boot-timeout`. It gives way to a longer time for a boot.
+const DEFAULT_TIMEOUT_SECONDS: u32 = 1800;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -46,6 +49,9 @@ pub(super) async fn wait(
     timeout_seconds: u32,
 ) -> Result<StepResult, Failure> {
     job.explain_timeout("the system has not booted, has no network route to the conductor, or has no cloud-init; check its console".to_owned());
+    if timeout_seconds == DEFAULT_TIMEOUT_SECONDS {
+        boot_wait::allow_boot(context, job, boot_wait::MARGIN).await?;
+    }
     let called = context.cluster.replica.until(|state: &bessemer_domain::State| {
         state.node(job.node)?.deployment.as_ref()?.addresses.as_ref().map(drop)
     });

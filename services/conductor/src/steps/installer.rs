@@ -2,6 +2,7 @@
 //! says there how far it is.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bessemer_domain::Reason;
@@ -14,13 +15,13 @@ use bessemer_proto::v1::Progress;
 use bessemer_runtime::chain;
 use sha2::{Digest, Sha256};
 use tokio::process::Command;
-use tokio::time::timeout;
+
 use tokio_util::sync::CancellationToken;
 
 use super::boot_agent::boot;
 use super::context::{Context, bmc, deployment_of, node_of};
 use super::job::{Failure, Job, Trouble};
-use super::{cached_file, read_back};
+use super::{boot_wait, cached_file, deadline, read_back};
 use crate::http::{kickstart, origin};
 
 /// How long a server may take to send a template.
@@ -176,25 +177,22 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
         };
         context.cluster.replica.until(said).await
     };
-    if deployment_of(context, job)?.installer.is_none() {
-        boot(context, job).await?;
-    }
-    // The second wait is for what it loads once it has its kickstart. Somebody else who was given that never begins.
-    let begun = async |limit| {
-        timeout(limit, heard(InstallerStatus::Fetched)).await?;
-        timeout(limit, heard(InstallerStatus::Start)).await
-    };
-    let limit = context.settings.limits.boot();
-    let InstallerReport { message, .. } = loop {
-        if let Ok(report) = begun(limit).await {
-            break report;
+    let is_running = AtomicBool::new(deployment_of(context, job)?.installer.is_some());
+    let start = || async {
+        if !is_running.swap(false, Ordering::Relaxed) {
+            boot(context, job).await?;
         }
-        job.note_trouble(format!(
-            "no installer began within {} s of power on, or of its kickstart; power-cycling the machine",
-            limit.as_secs()
-        ));
-        boot(context, job).await?;
+        Ok(())
     };
+    // Somebody else who was given the kickstart never begins.
+    let begun = || async {
+        heard(InstallerStatus::Fetched).await;
+        context.boots.with(job.node, |boot| boot.note_sign("kickstart"));
+        heard(InstallerStatus::Start).await
+    };
+    let begun = boot_wait::with_retries(context, job, "no installer began", start, begun);
+    let InstallerReport { message, .. } = Box::pin(begun).await?;
+    deadline::allow(context, job, job.step.limit() / 2).await;
     let step = job.step.to_string();
     context.progress.note(job.node, Progress { step, message, ..Progress::default() });
     let InstallerReport { status, message, .. } = heard(InstallerStatus::End).await;

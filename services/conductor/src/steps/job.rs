@@ -1,6 +1,6 @@
 //! A step under a claim, its retries and its failures.
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bessemer_domain::model::ids::{NodeId, PlanId};
@@ -12,6 +12,7 @@ use bessemer_image::permit::masked;
 use bessemer_runtime::trace::Trace;
 
 use super::context::Context;
+use super::deadline::Deadline;
 use crate::cluster::epoch::Epoch;
 use crate::logs::{Logs, Source};
 use crate::progress::ProgressBoard;
@@ -35,6 +36,9 @@ pub(crate) struct Job {
     pub(super) is_restart_own: Arc<AtomicBool>,
     /// The readings that the step's BMC calls share.
     pub(super) scope: Scope,
+    pub(super) deadline: Arc<Deadline>,
+    /// The boots in a row that have stalled.
+    pub(super) failed_boots: Arc<AtomicU32>,
 }
 
 /// Shows on the node until an attempt succeeds or the job ends.
@@ -91,9 +95,16 @@ impl Job {
     ) -> Self {
         let board = context.progress.clone();
         let logs = context.logs.clone();
+        let deadline = Arc::new(Deadline::default());
         let scope = Scope::default().observed_by({
             let logs = logs.clone();
-            move |exchange| logs.append_exchange(node, exchange)
+            let deadline = Arc::clone(&deadline);
+            move |exchange| {
+                logs.append_exchange(node, exchange);
+                if exchange.is_success {
+                    deadline.note_bmc_time(exchange.elapsed);
+                }
+            }
         });
         Self {
             node,
@@ -105,6 +116,8 @@ impl Job {
             task_suffix: String::new(),
             trouble: Arc::new(LastError { node, board, logs, message: Mutex::default() }),
             is_restart_own: Arc::default(),
+            deadline,
+            failed_boots: Arc::default(),
             scope,
         }
     }
@@ -127,6 +140,11 @@ impl Job {
         tracing::warn!(node.id = %self.node, step = %self.step, error = message, "trying again");
         self.trouble.board.note_retry(self.node, Some(message.clone()));
         self.explain_timeout(message);
+    }
+
+    /// Removes the error that was retried from the node.
+    pub(super) fn end_trouble(&self) {
+        self.trouble.board.note_retry(self.node, None);
     }
 
     /// Adds a line about the step to the operation's log.
@@ -158,7 +176,7 @@ impl Job {
             match attempt().await.map_err(Into::into) {
                 Ok(done) => {
                     if has_failed {
-                        self.trouble.board.note_retry(self.node, None);
+                        self.end_trouble();
                     }
                     return Ok(done);
                 }

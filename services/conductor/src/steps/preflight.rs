@@ -165,8 +165,13 @@ pub(super) async fn check_machine(context: &Context, job: &Job) -> Result<(), Fa
         }
         vacancy::check_power(context, job).await
     };
-    timeout(job.step.limit(), confirmed).await.unwrap_or_else(|_| {
-        let last = job.trouble().unwrap_or_default();
-        Err(Failure::new(Reason::TimedOut, format!("cannot read the machine's identity: {last}")))
-    })
+    super::deadline::within(context, job, job.step.limit(), Box::pin(confirmed))
+        .await
+        .unwrap_or_else(|| {
+            let last = job.trouble().unwrap_or_default();
+            Err(Failure::new(
+                Reason::TimedOut,
+                format!("cannot read the machine's identity: {last}"),
+            ))
+        })
 }

@@ -7,8 +7,10 @@ use bessemer_domain::model::observation::Observation;
 use bessemer_image::permit::masked;
 use tokio::time::Instant;
 
-use super::context::{Context, begun_here, node_of, observe};
+use super::boot_wait::BootTime;
+use super::context::{Context, node_of, observe};
 use super::job::{Failure, Job, Trouble};
+use super::{checkpoint, deadline};
 
 /// Kept free before the step's deadline, so that the error names the difference.
 const REPORT_MARGIN: Duration = Duration::from_secs(30);
@@ -22,9 +24,16 @@ pub(super) async fn until_applied<F>(
 where
     F: Future<Output = Result<Option<String>, Trouble>>,
 {
-    let left = begun_here(context, job).map_or(Duration::MAX, |it| it.left);
-    let timeout =
-        node_of(context, job)?.spec.apply_timeout()?.min(left.saturating_sub(REPORT_MARGIN));
+    let node = node_of(context, job)?;
+    let mut timeout = node.spec.apply_timeout()?;
+    // Without an agent, nothing shows when the start has ended that applies the change.
+    let is_starting =
+        node.agent.is_none() && checkpoint::find(context, job, checkpoint::RESTART).is_some();
+    if is_starting && node.spec.own_apply_timeout()?.is_none() {
+        timeout = timeout.max(BootTime::of(context, job)?.first);
+        deadline::allow(context, job, timeout + REPORT_MARGIN).await;
+    }
+    let timeout = timeout.min(job.deadline.left().saturating_sub(REPORT_MARGIN));
     let deadline = Instant::now() + timeout;
     job.persist(|| async {
         match difference().await? {

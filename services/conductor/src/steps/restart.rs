@@ -4,7 +4,7 @@ use bessemer_hardware::StagedTask;
 
 use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job, Trouble};
-use super::{boot_agent, universal};
+use super::{boot_agent, boot_wait, universal};
 use crate::bmc::gate::Bmc;
 
 /// Restarts the machine, and waits for the staged tasks and for the agent if one is to run. The power is not cut again while the
@@ -15,6 +15,7 @@ pub(super) async fn and_wait(
     staged: &[StagedTask],
 ) -> Result<(), Failure> {
     let expects_agent = node_of(context, job)?.expects_agent();
+    boot_wait::allow_boot(context, job, job.step.limit()).await?;
     if expects_agent {
         boot_agent::boot(context, job).await?;
     } else {
@@ -30,10 +31,16 @@ pub(super) async fn and_wait(
     }
     match (expects_agent, staged.is_empty()) {
         (false, _) => {}
-        (true, true) => drop(context.agents.connected(job.node).await),
+        (true, true) => {
+            if boot_agent::booting(context, job).await?.is_none() {
+                context.agents.connected(job.node).await;
+            }
+        }
         // The tasks have ended, and their own restarts may have used up the one-time boot.
         (true, false) => {
-            drop(boot_agent::connected(context, job, context.settings.limits.boot()).await?)
+            if boot_agent::booting(context, job).await?.is_none() {
+                boot_agent::booted(context, job).await?;
+            }
         }
     }
     Ok(())

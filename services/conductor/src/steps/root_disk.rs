@@ -12,7 +12,6 @@ use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{FindRootDeviceReport, FindRootDeviceTask};
 use bessemer_wire::inventory::{disk_from_proto, disk_to_proto};
-use tokio::time::timeout;
 
 use super::context::{Context, deploy_plan, deployment_of, node_of, observe, read};
 use super::job::{Failure, Job};
@@ -31,11 +30,15 @@ pub(super) async fn confirm(context: &Context, job: &Job) -> Result<(), Failure>
     if !writes || !is_pending {
         return Ok(());
     }
-    timeout(job.step.limit(), choose(context, job)).await.unwrap_or_else(|_| {
-        let last = job.trouble().map_or_else(String::new, |trouble| format!("; last: {trouble}"));
-        let message = format!("no agent has checked the root disk, and nothing was written{last}");
-        Err(Failure::new(Reason::TimedOut, message))
-    })
+    super::deadline::within(context, job, job.step.limit(), Box::pin(choose(context, job)))
+        .await
+        .unwrap_or_else(|| {
+            let last =
+                job.trouble().map_or_else(String::new, |trouble| format!("; last: {trouble}"));
+            let message =
+                format!("no agent has checked the root disk, and nothing was written{last}");
+            Err(Failure::new(Reason::TimedOut, message))
+        })
 }
 
 async fn choose(context: &Context, job: &Job) -> Result<(), Failure> {

@@ -10,9 +10,9 @@ use tracing::Instrument;
 use super::context::{Context, begun_here, node_of};
 use super::job::{Failure, Job};
 use super::{
-    agent_task, config_drive, container, erase, firmware, first_boot, hardware, image, inspection,
-    installer, network, playbook, plugin, preflight, prepare_agent, raid, ramdisk, rescue,
-    root_disk, standby, survey, universal, verify, volumes,
+    agent_task, config_drive, container, deadline, erase, firmware, first_boot, hardware, image,
+    inspection, installer, network, playbook, plugin, preflight, prepare_agent, raid, ramdisk,
+    rescue, root_disk, standby, survey, universal, verify, volumes,
 };
 use crate::retry::RETRY_PAUSE;
 use bessemer_domain::model::node::StepKind;
@@ -47,14 +47,15 @@ async fn from_report_to_report(context: &Context, job: &Job) {
         if resume { "resumed" } else { "started" },
         context.cluster.own.id
     ));
-    let outcome = tokio::time::timeout(left, perform(context, job, resume)).await;
+    let outcome =
+        deadline::within(context, job, left, Box::pin(perform(context, job, resume))).await;
     context.progress.clear(job.node);
     let last = match outcome {
-        Ok(Ok(result)) => StepReport::Completed(Box::new(result)),
-        Ok(Err(Failure { reason, message })) => {
+        Some(Ok(result)) => StepReport::Completed(Box::new(result)),
+        Some(Err(Failure { reason, message })) => {
             StepReport::Failed { reason, message: masked(&message) }
         }
-        Err(_) => timed_out(context, job),
+        None => timed_out(context, job),
     };
     finish(context, job, last).await;
 }
@@ -80,7 +81,7 @@ async fn finish(context: &Context, job: &Job, last: StepReport) {
 }
 
 fn timed_out(context: &Context, job: &Job) -> StepReport {
-    let limit = job.step.limit().as_secs();
+    let limit = (job.step.limit() + job.deadline.extension()).as_secs();
     let conflict = node_of(context, job).ok().and_then(|node| node.machine.lookup_conflict);
     let because = conflict
         .or_else(|| job.trouble())

@@ -93,7 +93,7 @@ pub(super) async fn reuse(context: &Context, job: &Job) -> Result<Option<Session
     if recorded.is_some() && !boot_settings::hold(context, job, recorded).await? {
         return Ok(None);
     }
-    let patience = if node.has_idle_agent() {
+    let is_booting = if node.has_idle_agent() {
         let is_outdated =
             context.cluster.replica.look(|state| state.is_idle_agent_outdated(job.node));
         if is_outdated || !has_fast_track(context, &node)? {
@@ -101,14 +101,18 @@ pub(super) async fn reuse(context: &Context, job: &Job) -> Result<Option<Session
         }
         // The agent looks its node up again: that checks its identity, and its greeting has the current inventory.
         context.agents.end(job.node);
-        RETURN_LIMIT
+        false
     } else {
         let bmc = bmc(context, job)?;
-        let is_on = job.persist(async || bmc.is_on().await).await?;
-        // Some BMCs report a machine as off for seconds after they have powered it on.
-        if is_on { context.settings.limits.boot() } else { RETURN_LIMIT }
+        job.persist(async || bmc.is_on().await).await?
     };
-    let Ok(session) = timeout(patience, context.agents.connected(job.node)).await else {
+    let session = if is_booting {
+        boot_agent::booting(context, job).await?
+    } else {
+        // Some BMCs report a machine as off for seconds after they have powered it on.
+        timeout(RETURN_LIMIT, context.agents.connected(job.node)).await.ok()
+    };
+    let Some(session) = session else {
         tracing::warn!(node.id = %job.node, "the standby agent did not call back; booting a new one");
         return Ok(None);
     };

@@ -5,12 +5,15 @@ use std::time::Duration;
 use bessemer_domain::model::node::{PlanKind, PowerState, StepResult};
 use tokio::time::{Instant, timeout_at};
 
-use super::context::{Context, begun_here, bmc, node_of};
+use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
-use super::{firmware, machine, standby};
+use super::{deadline, firmware, machine, standby};
 
 /// The time that is kept free to report the end of a step.
 const REPORT_MARGIN: Duration = Duration::from_secs(10);
+
+/// The description takes up to this many times the requests of the verification.
+const SLOW_FACTOR: u32 = 5;
 
 pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     Box::pin(standby::end_idle_agent(context, job)).await?;
@@ -25,10 +28,10 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
     let mut firmware = None;
     if node.plan.is_some_and(|plan| plan.kind == PlanKind::Verify) {
         // The step succeeds without these, so they get only the time that it can spare.
-        let spare = begun_here(context, job)
-            .map(|begun| begun.left.saturating_sub(REPORT_MARGIN))
-            .unwrap_or_default();
-        let deadline = Instant::now() + spare;
+        // A slow BMC gets more, so that it is described too.
+        let slow = job.deadline.bmc_time() * SLOW_FACTOR;
+        deadline::allow(context, job, slow + REPORT_MARGIN).await;
+        let deadline = Instant::now() + job.deadline.left().saturating_sub(REPORT_MARGIN);
         timeout_at(deadline, machine::describe(context, job)).await.unwrap_or(Ok(()))?;
         firmware = firmware::read_until(context, job, deadline).await;
     }

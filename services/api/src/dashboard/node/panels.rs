@@ -75,6 +75,7 @@ pub(super) fn waiting(known: &Known) -> Markup {
                 @if !status.conductor.is_empty() { ", driven by conductor " b { (status.conductor) } }
                 @if let Some(claim) = &status.claim { ", epoch " (claim.epoch) }
             }
+            @if !wait.boot_progress.is_empty() { p { "This boot: " (wait.boot_progress) } }
             @if let Some(progress) = &status.progress { (bytes(progress)) }
         }
     }

@@ -27,6 +27,7 @@ use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
 use super::{DeployRamdisk, http_client};
+use crate::boots::Served;
 use crate::cluster::{Directory, Unavailable};
 use crate::http::ranges;
 
@@ -133,6 +134,12 @@ impl Isos {
         Ok(is_expected)
     }
 
+    /// The node of a machine whose firmware fetches the ISO by itself, on the conductor's own link.
+    async fn node_of_firmware(&self, client: Client) -> Option<NodeId> {
+        let mac = http_client::identify(client.address.filter(|_| client.is_firmware)).await?;
+        Some(self.directory.node_by_address(vec![mac]).await.ok()??.node.id)
+    }
+
     fn file_of(&self, node: &Node, secret: Option<Uuid>) -> Option<NodeFile> {
         let prefix = self.ramdisk.prefix_for(node, None).ok()?;
         let network = StaticNetwork::read(&node.spec.network_data).ok()?;
@@ -207,10 +214,13 @@ pub(super) async fn serve(
             Err(unavailable) => return unavailable.into_response(),
         };
     let path = file.display().to_string();
+    let served = isos.node_of_firmware(client).await.map(|node| Extension(Served::Iso(node)));
     let opened = spawn_blocking(move || isos.open(file, has_network)).await;
     match opened.unwrap_or_else(|lost| Err(lost.into())) {
         Ok(iso) => {
-            ranges::answer(iso.size_bytes, &headers, |range| content(iso.clone(), range, network))
+            let size_bytes = iso.size_bytes;
+            (served, ranges::answer(size_bytes, &headers, |range| content(iso, range, network)))
+                .into_response()
         }
         Err(error) => {
             tracing::error!(path, %error, "cannot serve the deploy ISO");

@@ -16,17 +16,19 @@ pub(crate) use ramdisk::DeployRamdisk;
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::{Query, State};
 use axum::response::IntoResponse;
 use axum::routing::get;
+use axum::{Extension, Router};
 use bessemer_domain::Invalid;
+use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{Architecture, BootInterface, JsonMap, KernelAndRamdisk, Node};
 use bessemer_domain::model::url_secrets::UrlSecrets;
 use bessemer_domain::queries::lookup::awaits_ramdisk;
 use http::header;
 use tower_http::services::ServeDir;
 
+use crate::boots::Served;
 use crate::cluster::Directory;
 use crate::cluster::Found;
 use crate::http::boot_part::Part;
@@ -70,23 +72,40 @@ async fn serve(
     let addresses = pairs.iter().filter(|(key, _)| key == "mac").map(|(_, value)| value.clone());
     let architecture =
         pairs.iter().find(|(key, _)| key == "arch").and_then(|(_, name)| Architecture::named(name));
-    let script = face.script(addresses.collect(), architecture).await;
-    ([(header::CONTENT_TYPE, "text/plain; charset=us-ascii")], script.to_string())
+    let (node, script) = face.script(addresses.collect(), architecture).await;
+    let served = node.map(|node| match &script {
+        Script::Wait { reason, .. } => Served::Script(node, Some(reason.clone())),
+        _ => Served::Script(node, None),
+    });
+    let content_type = [(header::CONTENT_TYPE, "text/plain; charset=us-ascii")];
+    (content_type, served.map(Extension), script.to_string())
 }
 
 impl Face {
     /// What the machine with the addresses is to boot. Those that are not addresses are interfaces that it does not have.
-    async fn script(&self, addresses: Vec<String>, architecture: Option<Architecture>) -> Script {
+    /// The node is returned if it waits for an agent or installer.
+    async fn script(
+        &self,
+        addresses: Vec<String>,
+        architecture: Option<Architecture>,
+    ) -> (Option<NodeId>, Script) {
         if addresses.is_empty() {
-            return Script::Introduce;
+            return (None, Script::Introduce);
         }
-        let Found { node, secrets } = &match self.directory.node_by_address(addresses).await {
-            Ok(Some(node)) => node,
-            Ok(None) => return Script::Disk { of: None },
-            Err(error) => {
-                return Script::Wait { of: "(unknown)".to_owned(), reason: error.to_string() };
+        match self.directory.node_by_address(addresses).await {
+            Ok(Some(found)) => {
+                let is_awaited = found.node.expects_installer() || awaits_ramdisk(&found.node);
+                (is_awaited.then_some(found.node.id), self.script_for(&found, architecture).await)
             }
-        };
+            Ok(None) => (None, Script::Disk { of: None }),
+            Err(error) => {
+                (None, Script::Wait { of: "(unknown)".to_owned(), reason: error.to_string() })
+            }
+        }
+    }
+
+    async fn script_for(&self, found: &Found, architecture: Option<Architecture>) -> Script {
+        let Found { node, secrets } = found;
         if node.expects_installer() {
             return installer_script(node, &self.url);
         }

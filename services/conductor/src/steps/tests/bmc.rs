@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bessemer_domain::model::ids::Incarnation;
 use bessemer_hardware::{
-    Bmc, BootDevice, BootMode, Entitled, Firmware, FirmwareChange, HardwareError, Indicator,
-    Inventory, SerialConsole, StagedTask, Summary, SystemInfo, Update, Upkeep, Volume,
+    Bmc, BootDevice, BootMode, BootStatus, Entitled, Firmware, FirmwareChange, HardwareError,
+    Indicator, Inventory, SerialConsole, StagedTask, Summary, SystemInfo, Update, Upkeep, Volume,
     WantedVolume,
 };
 use futures::future::BoxFuture;
@@ -74,6 +74,15 @@ impl Bmc for Link {
             is_os_running: Some(state.running.is_some()),
             ..SystemInfo::default()
         })
+    }
+
+    fn boot_status(&self) -> Reply<'_, BootStatus> {
+        let hardware = self.machine.lock();
+        let mut status = BootStatus::default();
+        status.is_on = hardware.state.is_on;
+        status.stage =
+            hardware.stage.zip(hardware.starts.last()).map(|(stage, at)| stage(at.elapsed()));
+        Box::pin(std::future::ready(Ok(status)))
     }
 
     fn summary(&self) -> Reply<'_, Summary> {

@@ -68,6 +68,14 @@ pub(super) struct Hardware {
     pub(super) state: State,
     pub(super) boots: u32,
     system: Option<AbortOnDropHandle<()>>,
+    /// Replaces [`BOOT_TIME`].
+    pub(super) boot_time: Option<Duration>,
+    /// The BMC's boot progress at a time since power on.
+    pub(super) stage: Option<fn(Duration) -> String>,
+    /// The times at which it was powered on.
+    pub(super) starts: Vec<tokio::time::Instant>,
+    /// The BMC confirms this many requests to power a running system off, and ignores them.
+    pub(super) false_power_offs: u32,
 }
 
 #[derive(Clone)]
@@ -103,6 +111,10 @@ impl Machine {
 
     pub(super) fn power_off(&self) {
         let mut hardware = self.lock();
+        if hardware.state.running.is_some() && hardware.false_power_offs > 0 {
+            hardware.false_power_offs -= 1;
+            return;
+        }
         let state = &mut hardware.state;
         if state.is_on && state.running.is_none() && !state.pending.is_empty() {
             self.world.log().faults.push("power cut while firmware applied changes".to_owned());
@@ -118,6 +130,7 @@ impl Machine {
             return;
         }
         hardware.boots += 1;
+        hardware.starts.push(tokio::time::Instant::now());
         let state = &mut hardware.state;
         // With a network interface, the agent is set to boot until further notice.
         let is_agent = state.boot_always.contains("deploy-isos");
@@ -131,7 +144,8 @@ impl Machine {
 
     /// Whatever is booted only once is the agent or an installer.
     async fn boot(self, once: Option<String>) {
-        tokio::time::sleep(BOOT_TIME).await;
+        let boot_time = self.lock().boot_time.unwrap_or(BOOT_TIME);
+        tokio::time::sleep(boot_time).await;
         let writes = {
             let state = &mut self.lock().state;
             std::mem::take(&mut state.pending).into_iter().for_each(|change| state.apply(change));

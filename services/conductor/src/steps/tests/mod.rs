@@ -10,6 +10,7 @@ mod scenarios;
 mod services;
 mod sessions;
 mod site;
+mod slow_servers;
 mod switch;
 mod world;
 

@@ -62,6 +62,7 @@ pub(super) fn context(link: Link, cluster: Cluster, sessions: Sessions, logs: Lo
         networks: Arc::new(link.clone()),
         programs: Arc::new(link),
         progress: Default::default(),
+        boots: Default::default(),
         logs,
         settings,
     }

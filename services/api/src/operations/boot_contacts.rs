@@ -1,0 +1,47 @@
+//! Passes the contacts of booting machines to the conductors that wait for them.
+
+use std::time::Duration;
+
+use bessemer_domain::Invalid;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_proto::{message, v1};
+use bessemer_runtime::contacts::{self, Contact};
+use bessemer_wire::Failure;
+
+use crate::operations::api::Api;
+use crate::operations::caller::Requester;
+
+/// A conductor shows only the latest of each kind that it can attribute.
+const CONTACTS_MAX: usize = 100;
+
+#[expect(clippy::unused_async, reason = "every RPC is dispatched as a future")]
+impl Api {
+    pub(crate) async fn list_boot_contacts(
+        &self,
+        _requester: &Requester,
+        request: v1::ListBootContactsRequest,
+    ) -> Result<v1::ListBootContactsResponse, Failure> {
+        let within = Duration::from_millis(request.within_milliseconds);
+        let mut recent = contacts::recent(&request.node_id, within);
+        recent.sort_by_key(|it| it.node.is_empty());
+        let contacts = recent.into_iter().take(CONTACTS_MAX).map(|it| {
+            let address = it.address.map(|it| it.to_string()).unwrap_or_default();
+            message!(v1::BootContact { kind: it.kind, address, node_id: it.node, text: it.text })
+        });
+        Ok(message!(v1::ListBootContactsResponse { contacts: contacts.collect() }))
+    }
+
+    pub(crate) async fn report_boot_contact(
+        &self,
+        _requester: &Requester,
+        contact: v1::BootContact,
+    ) -> Result<v1::ReportBootContactResponse, Failure> {
+        let node: NodeId = contact.node_id.parse()?;
+        if contact.kind != contacts::SCRIPT {
+            return Err(Invalid::new("kind", &contact.kind, "is not `script`").into());
+        }
+        let address = contact.address.parse().ok();
+        Contact::new(contacts::SCRIPT, address, &node.to_string(), &contact.text).record();
+        Ok(v1::ReportBootContactResponse::default())
+    }
+}

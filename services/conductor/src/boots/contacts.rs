@@ -1,0 +1,50 @@
+//! Exchanges the contacts of booting machines with the members. An agent may call any member, and
+//! any conductor may serve a boot script.
+
+use std::time::Duration;
+
+use bessemer_domain::model::ids::NodeId;
+use bessemer_proto::message;
+use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
+use bessemer_proto::v1::{BootContact, ListBootContactsRequest};
+use bessemer_runtime::contacts::{self, Contact};
+use futures::future::join_all;
+use tokio::time::timeout;
+
+use super::Boots;
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Boots {
+    /// The contacts since the node's boot began. A member that is old or silent contributes none.
+    pub(crate) async fn contacts(&self, node: NodeId) -> Vec<Contact> {
+        let within = self.with(node, |boot| boot.started_at.elapsed());
+        let request = message!(ListBootContactsRequest {
+            node_id: node.to_string(),
+            within_milliseconds: u64::try_from(within.as_millis()).unwrap_or(u64::MAX),
+        });
+        let channels = self.members.as_ref().map(|it| it.voters()).unwrap_or_default();
+        let asked = channels.into_iter().map(|channel| {
+            let request = request.clone();
+            async move {
+                let mut client = ConductorServiceClient::new(channel);
+                timeout(TIMEOUT, client.list_boot_contacts(request)).await.ok()?.ok()
+            }
+        });
+        let answers = join_all(asked).await.into_iter().flatten();
+        let of_members = answers.flat_map(|it| it.into_inner().contacts);
+        let of_members = of_members
+            .map(|it| Contact::new(&it.kind, it.address.parse().ok(), &it.node_id, &it.text));
+        contacts::recent(&node.to_string(), within).into_iter().chain(of_members).collect()
+    }
+
+    /// Tells a member of a script for a node whose boot another conductor waits for.
+    pub(super) fn report(&self, script: Contact) {
+        let Some(members) = &self.members else { return };
+        let mut client = ConductorServiceClient::new(members.current().channel);
+        let address = script.address.map(|it| it.to_string()).unwrap_or_default();
+        let Contact { kind, node, text, .. } = script;
+        let contact = message!(BootContact { kind, address, node_id: node, text });
+        tokio::spawn(async move { timeout(TIMEOUT, client.report_boot_contact(contact)).await });
+    }
+}

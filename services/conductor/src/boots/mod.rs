@@ -1,0 +1,98 @@
+//! Observes the boots that this conductor waits for: the files that it serves for them, and the
+//! contacts that their machines have with the cluster.
+
+mod contacts;
+mod downloads;
+mod evidence;
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, Hash};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bessemer_domain::model::ids::NodeId;
+use tokio::time::Instant;
+
+pub(crate) use self::downloads::{Served, observe_downloads};
+pub(crate) use self::evidence::{Evidence, Route};
+use crate::cluster::Members;
+
+/// Firmware may restart twice to apply settings. Beyond that, a repeated sign is a boot loop, or a
+/// BMC that checks its connection.
+const REPEATS_MAX: u8 = 3;
+
+/// Bounds the memory of one boot. A BMC reads an ISO in at most some ten thousand ranges.
+const SIGNS_MAX: usize = 200_000;
+
+/// The record of a boot whose step was cancelled is dropped after this time without progress.
+const ABANDONED_AFTER: Duration = Duration::from_hours(7 * 24);
+
+#[derive(Debug)]
+pub(crate) struct Boot {
+    pub(crate) evidence: Evidence,
+    pub(crate) started_at: Instant,
+    pub(crate) progress_at: Instant,
+    /// The number of times that each sign was seen, by its hash.
+    signs: HashMap<u64, u8>,
+}
+
+impl Boot {
+    fn new(evidence: Evidence) -> Self {
+        let now = Instant::now();
+        Self { evidence, started_at: now, progress_at: now, signs: HashMap::new() }
+    }
+
+    /// Notes a stage or a request. Returns whether it counts as progress.
+    pub(crate) fn note_sign(&mut self, sign: impl Hash) -> bool {
+        if self.signs.len() >= SIGNS_MAX {
+            return false;
+        }
+        let hash = self.signs.hasher().hash_one(sign);
+        let count = self.signs.entry(hash).or_default();
+        *count = count.saturating_add(1);
+        let is_progress = *count <= REPEATS_MAX;
+        if is_progress {
+            self.progress_at = Instant::now();
+        }
+        is_progress
+    }
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Boots {
+    by_node: Arc<Mutex<HashMap<NodeId, Boot>>>,
+    members: Option<Arc<Members>>,
+    /// The URL at which agents reach this conductor.
+    pub(crate) conductor_address: String,
+}
+
+impl Boots {
+    pub(crate) fn new(members: Arc<Members>, conductor_address: String) -> Self {
+        Self { by_node: Arc::default(), members: Some(members), conductor_address }
+    }
+
+    /// Starts the record of a boot, before the BMC is given anything to fetch.
+    pub(crate) fn begin(&self, node: NodeId, evidence: Evidence) {
+        let mut by_node = self.lock();
+        by_node.retain(|_, boot| boot.progress_at.elapsed() < ABANDONED_AFTER);
+        by_node.insert(node, Boot::new(evidence));
+    }
+
+    /// Reads or changes the record. One is made if another conductor has started the boot.
+    pub(crate) fn with<T>(&self, node: NodeId, change: impl FnOnce(&mut Boot) -> T) -> T {
+        let inherited = || {
+            let mut boot = Boot::new(Evidence::default());
+            boot.evidence.is_inherited = true;
+            boot
+        };
+        change(self.lock().entry(node).or_insert_with(inherited))
+    }
+
+    pub(crate) fn end(&self, node: NodeId) {
+        self.lock().remove(&node);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<NodeId, Boot>> {
+        self.by_node.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

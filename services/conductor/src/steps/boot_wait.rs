@@ -1,0 +1,242 @@
+//! Waits for a boot for as long as it makes progress, and says why it has failed.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bessemer_domain::Reason;
+use bessemer_domain::model::node::Node;
+use bessemer_domain::model::site::settings;
+use bessemer_runtime::chain;
+use tokio::time::{Instant, sleep};
+
+use super::context::{Context, bmc, node_of, read};
+use super::job::{Failure, Job};
+use super::{deadline, machine, read_back};
+use crate::boots::Evidence;
+use crate::config::AgentLimits;
+
+/// The time for the BMC requests before a boot, and for the step's work after it.
+pub(super) const MARGIN: Duration = Duration::from_secs(300);
+
+/// With a conductor's `agent.boot_seconds`, a machine is booted again and again for this long.
+const RETRY_PERIOD: Duration = Duration::from_mins(30);
+
+/// The longest interval between two readings of the BMC.
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// The interval in which the node shows what this conductor has served.
+const SHOW_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A conductor's file can have any number, and a deadline cannot.
+const BOOT_TIME_MAX: Duration = Duration::from_hours(365 * 24);
+
+/// The time that a boot may take without progress.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct BootTime {
+    pub(super) first: Duration,
+    /// The setting that it comes from.
+    setting: &'static str,
+    is_of_conductor: bool,
+}
+
+impl BootTime {
+    pub(super) fn of(context: &Context, job: &Job) -> Result<Self, Failure> {
+        let (of_node, of_site) = read(context, job, |state, node| {
+            let is_set = state.site().settings.contains_key(settings::BOOT_SECONDS.name);
+            (node.spec.boot_time(), state.site().setting(settings::BOOT_SECONDS).filter(|_| is_set))
+        })?;
+        let own = &context.settings.limits;
+        let (first, setting, is_of_conductor) = match (of_node?, of_site) {
+            (Some(time), _) => (time, "driver_info.boot_seconds", false),
+            (None, Some(seconds)) => (Duration::from_secs(seconds), SITE_SETTING, false),
+            (None, None) if is_default(own) => (own.boot(), SITE_SETTING, false),
+            (None, None) => {
+                (own.boot().min(BOOT_TIME_MAX), "the conductor's agent.boot_seconds", true)
+            }
+        };
+        Ok(Self { first, setting, is_of_conductor })
+    }
+
+    /// Each retry waits half as long again as the try before.
+    fn after(self, failures: u32) -> Duration {
+        (0..failures).fold(self.first, |time, _| (time * 3 / 2).max(Duration::from_secs(1)))
+    }
+}
+
+const SITE_SETTING: &str = "the site setting boot_seconds";
+
+fn is_default(limits: &AgentLimits) -> bool {
+    limits.boot_seconds == AgentLimits::default().boot_seconds
+}
+
+/// Moves the step's deadline, so that it has time for a boot and then for `work`.
+pub(super) async fn allow_boot(
+    context: &Context,
+    job: &Job,
+    work: Duration,
+) -> Result<(), Failure> {
+    let time = BootTime::of(context, job)?;
+    if needs_time(&node_of(context, job)?, time) {
+        deadline::allow(context, job, time.first + work).await;
+    }
+    Ok(())
+}
+
+/// A simulated machine boots at once, so only a setting moves its deadline.
+fn needs_time(node: &Node, time: BootTime) -> bool {
+    !machine::is_simulated(node) || time.first != AgentLimits::default().boot()
+}
+
+/// Boots the machine with `boot` until `arrival` ends, at least twice. `awaited` names what the
+/// machine is to do, as in "no agent called back".
+pub(super) async fn with_retries<T, B, A>(
+    context: &Context,
+    job: &Job,
+    awaited: &str,
+    boot: impl Fn() -> B,
+    arrival: impl Fn() -> A,
+) -> Result<T, Failure>
+where
+    B: Future<Output = Result<(), Failure>>,
+    A: Future<Output = T>,
+{
+    let started_at = Instant::now();
+    loop {
+        let time = BootTime::of(context, job)?;
+        let failures = job.failed_boots.load(Ordering::Relaxed);
+        let retry = if failures == 0 { time.after(1) + MARGIN } else { Duration::ZERO };
+        if needs_time(&node_of(context, job)?, time) {
+            deadline::allow(context, job, time.after(failures) + MARGIN + retry).await;
+        }
+        Box::pin(boot()).await?;
+        let evidence = match Box::pin(watch(context, job, arrival())).await? {
+            Ok(arrived) => return Ok(arrived),
+            Err(evidence) => evidence,
+        };
+        let seconds = time.after(failures).as_secs();
+        let cause = evidence.cause();
+        let seen = evidence.summary();
+        if failures > 0 && (!time.is_of_conductor || started_at.elapsed() >= RETRY_PERIOD) {
+            let message = format!(
+                "gave up on {} after {} s while waiting for {}; likely cause: {cause}. Seen: \
+                 {seen}; {} boots, the last for {seconds} s without progress. If the machine is \
+                 only slow, raise {} (now {})",
+                job.step,
+                started_at.elapsed().as_secs(),
+                job.step.waits_for(),
+                failures + 1,
+                time.setting,
+                time.first.as_secs(),
+            );
+            return Err(Failure::new(Reason::TimedOut, message));
+        }
+        job.note_trouble(format!(
+            "{awaited} within {seconds} s of power on or of the last progress; power-cycling the \
+             machine; likely cause: {cause}. Seen: {seen}. If the machine is only slow, raise {}",
+            time.setting
+        ));
+    }
+}
+
+/// Removes a boot from the node and from the record when its wait ends, however it does.
+struct Watching<'a>(&'a Context, &'a Job);
+
+impl Drop for Watching<'_> {
+    fn drop(&mut self) {
+        self.0.progress.note_boot(self.1.node, None);
+        self.0.boots.end(self.1.node);
+    }
+}
+
+/// Waits for `arrival` on a machine that is booting, until that has made no progress for too long.
+pub(super) async fn watch<T>(
+    context: &Context,
+    job: &Job,
+    arrival: impl Future<Output = T>,
+) -> Result<Result<T, Box<Evidence>>, Failure> {
+    let failures = job.failed_boots.load(Ordering::Relaxed);
+    let limit = BootTime::of(context, job)?.after(failures);
+    let _watching = Watching(context, job);
+    context.boots.with(job.node, |boot| boot.progress_at = Instant::now());
+    let mut stalled = Box::pin(until_stalled(context, job, limit));
+    let evidence = tokio::select! {
+        biased;
+        arrived = arrival => {
+            job.log(&format!("booted: {}", evidence(context, job).summary()));
+            job.failed_boots.store(0, Ordering::Relaxed);
+            job.end_trouble();
+            deadline::allow(context, job, MARGIN).await;
+            return Ok(Ok(arrived));
+        }
+        stalled = &mut stalled => stalled.map(|()| evidence(context, job))?,
+        never = show(context, job) => match never {},
+    };
+    job.failed_boots.store(failures + 1, Ordering::Relaxed);
+    let note = format!("boot {} did not finish: {}", failures + 1, evidence.summary());
+    job.explain_timeout(format!("{}. Seen: {}", evidence.cause(), evidence.summary()));
+    read_back::note(context, job, note).await?;
+    Ok(Err(Box::new(evidence)))
+}
+
+fn evidence(context: &Context, job: &Job) -> Evidence {
+    let mut evidence = context.boots.with(job.node, |boot| boot.evidence.clone());
+    context.cluster.replica.look(|state| {
+        let Some(node) = state.node(job.node) else { return };
+        evidence.conflict.clone_from(&node.machine.lookup_conflict);
+        evidence.sent_to = node.agent.as_ref().map(|_| context.boots.conductor_address.clone());
+    });
+    evidence
+}
+
+async fn show(context: &Context, job: &Job) -> std::convert::Infallible {
+    loop {
+        context.progress.note_boot(job.node, Some(evidence(context, job).summary()));
+        sleep(SHOW_INTERVAL).await;
+    }
+}
+
+/// Returns after a reading of the BMC, so that no stage is missed that it has just reached.
+async fn until_stalled(context: &Context, job: &Job, limit: Duration) -> Result<(), Failure> {
+    let interval = (limit / 5).clamp(Duration::from_secs(1), POLL_INTERVAL_MAX);
+    let idle = || context.boots.with(job.node, |boot| boot.progress_at.elapsed());
+    let mut logged = String::new();
+    while idle() < limit {
+        let left = limit.saturating_sub(idle());
+        if needs_time(&node_of(context, job)?, BootTime::of(context, job)?) {
+            deadline::allow(context, job, left + MARGIN).await;
+        }
+        sleep(interval.min(left)).await;
+        read_machine(context, job, idle() >= limit).await?;
+        let summary = evidence(context, job).summary();
+        if summary != logged {
+            job.log(&format!("booting: {summary}"));
+            logged = summary;
+        }
+    }
+    Ok(())
+}
+
+async fn read_machine(context: &Context, job: &Job, is_last: bool) -> Result<(), Failure> {
+    let node = node_of(context, job)?;
+    let bmc = bmc(context, job)?;
+    let uses_medium = is_last && node.spec.boot_interface().is_virtual_media();
+    let has_medium = if uses_medium { bmc.has_medium().await.ok().flatten() } else { None };
+    let contacts = context.boots.contacts(job.node).await;
+    let status = bmc.boot_status().await.map_err(|error| chain(&error));
+    let is_shared = !node.spec.owner.is_empty() || !node.spec.lessee.is_empty();
+    context.boots.with(job.node, |boot| {
+        let before = boot.evidence.status.as_ref().and_then(|it| it.as_ref().ok());
+        let stage = status.as_ref().ok().and_then(|it| it.stage.as_ref());
+        if stage.is_some() && stage != before.and_then(|it| it.stage.as_ref()) {
+            boot.note_sign(stage);
+        }
+        let had_script = boot.evidence.has_script();
+        boot.evidence.add_contacts(contacts, is_shared);
+        if !had_script && boot.evidence.has_script() {
+            boot.note_sign("script of another conductor");
+        }
+        boot.evidence.status = Some(status);
+        boot.evidence.has_medium = has_medium;
+    });
+    Ok(())
+}

@@ -1,0 +1,119 @@
+//! A step's deadline. It moves when the step boots the machine, and while a slow BMC responds.
+
+use std::pin::pin;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bessemer_domain::FeatureLevel;
+use bessemer_domain::model::node::StepKind;
+use bessemer_domain::model::observation::Observation;
+use tokio::time::{Instant, timeout_at};
+
+use super::context::{Context, observe, try_bmc};
+use super::job::Job;
+
+/// A step waits for at most this many request timeouts of successful requests beyond its limit.
+const SLOW_REQUESTS_MAX: u32 = 30;
+
+/// A shorter extension is not worth an event.
+const EXTENSION_MIN: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+struct Times {
+    until: Option<Instant>,
+    extension: Duration,
+    /// The time that the BMC took for successful requests.
+    bmc_time: Duration,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Deadline(Mutex<Times>);
+
+impl Deadline {
+    pub(super) fn note_bmc_time(&self, elapsed: Duration) {
+        self.lock().bmc_time += elapsed;
+    }
+
+    pub(super) fn left(&self) -> Duration {
+        self.lock()
+            .until
+            .map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()))
+    }
+
+    pub(super) fn bmc_time(&self) -> Duration {
+        self.lock().bmc_time
+    }
+
+    /// The time that was added to the step's limit.
+    pub(super) fn extension(&self) -> Duration {
+        self.lock().extension
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Times> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Runs `work` for `left`, and for whatever is added to that. `None` if the time is over.
+pub(super) async fn within<T>(
+    context: &Context,
+    job: &Job,
+    left: Duration,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    *job.deadline.lock() = Times { until: Some(Instant::now() + left), ..Times::default() };
+    let mut work = pin!(work);
+    let mut granted = Duration::ZERO;
+    loop {
+        let until = job.deadline.lock().until?;
+        if let Ok(done) = timeout_at(until, &mut work).await {
+            return Some(done);
+        }
+        if job.deadline.lock().until == Some(until) {
+            let more = time_for_bmc(context, job).saturating_sub(granted);
+            if more < EXTENSION_MIN {
+                return None;
+            }
+            granted += more;
+            Box::pin(allow(context, job, more)).await;
+        }
+    }
+}
+
+/// The time that does not count against the step's limit.
+fn time_for_bmc(context: &Context, job: &Job) -> Duration {
+    // The operator has chosen the limits of these.
+    let is_fixed = matches!(
+        job.step.kind(),
+        StepKind::WaitForBoot(_) | StepKind::Hold(_) | StepKind::Wait(_) | StepKind::Plugin(_)
+    );
+    let Some(timeout) =
+        try_bmc(context, job).ok().filter(|_| !is_fixed).map(|it| it.request_timeout())
+    else {
+        return Duration::ZERO;
+    };
+    // The first request gets its whole timeout, so that the step has an error to report.
+    let first = (timeout + EXTENSION_MIN).saturating_sub(job.step.limit());
+    let first = if job.trouble().is_none() { first } else { Duration::ZERO };
+    first + job.deadline.lock().bmc_time.min(timeout * SLOW_REQUESTS_MAX)
+}
+
+/// Moves the deadline, if the step has less than `needed` left.
+pub(super) async fn allow(context: &Context, job: &Job, needed: Duration) {
+    // With a margin, the next signs of progress need no event of their own.
+    let time = needed + needed / 10;
+    {
+        let mut times = job.deadline.lock();
+        let now = Instant::now();
+        let Some(until) = times.until.filter(|until| *until < now + needed) else { return };
+        times.extension += now + time - until;
+        times.until = Some(now + time);
+    }
+    // Below this level, a conductor that takes over has the step's first deadline.
+    if context.cluster.replica.state().feature_level() >= FeatureLevel::EXTENDS_DEADLINES {
+        let seconds = u32::try_from(time.as_secs()).unwrap_or(u32::MAX);
+        let extension = Observation::StepNeedsTime { plan: job.plan, index: job.index, seconds };
+        // A conductor that has lost its claim is about to be stopped.
+        observe(context, job, extension).await.ok();
+    }
+}
