@@ -66,7 +66,7 @@ impl Verb {
         session: &Session,
         ask: impl AsyncFn(Asked) -> Result<(Node, Goal), Failure>,
     ) -> Result<(), Failure> {
-        self.each_of(session, self.change.meant(session).await?, ask).await
+        Box::pin(self.each_of(session, self.change.meant(session).await?, ask)).await
     }
 
     /// The same for nodes that are resolved already.
