@@ -183,6 +183,7 @@ impl Server {
                 // Fails when nobody wants it any more; this task is about to be stopped.
                 self.shared.arrived.send(arrived).await.ok();
                 self.backoff.reset();
+                self.shared.client.meter.end_retry(&self.url);
                 self.refused_since = None;
             } else {
                 body.skip(chunk.frame_bytes).await?;
@@ -204,12 +205,12 @@ impl Server {
             Trouble::Task(error) => return Err(error),
             Trouble::Corrupt { message } => return Err(TaskError::SourceCorrupt { url, message }),
             Trouble::Passing { message, retry_after } => {
-                tracing::info!(url, message, "source failed; trying again");
+                self.shared.client.meter.note_retry(&self.url, &message);
                 self.refused_since = None;
                 pause = pause.max(retry_after.min(PAUSE_LONGEST));
             }
             Trouble::Missing { message } | Trouble::Refused { message } => {
-                tracing::info!(url, message, "source refused; trying again");
+                self.shared.client.meter.note_retry(&self.url, &message);
                 let since = *self.refused_since.get_or_insert_with(Instant::now);
                 if since.elapsed() > patience {
                     return Err(TaskError::SourceUnavailable { url, message });

@@ -76,7 +76,7 @@ struct Verdict {
 #[derive(Debug, Clone)]
 pub(super) struct HttpClient {
     http: reqwest::Client,
-    meter: Arc<Meter>,
+    pub(super) meter: Arc<Meter>,
 }
 
 impl HttpClient {

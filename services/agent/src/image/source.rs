@@ -131,6 +131,7 @@ impl Sources {
 
     /// Something of use arrived.
     pub(super) fn progressed(&mut self) {
+        self.servers.iter().for_each(|server| self.client.meter.end_retry(&server.url));
         self.failures = 0;
         self.failing_since = None;
         self.refused_since = None;
@@ -153,12 +154,12 @@ impl Sources {
                 if since.elapsed() > self.outage_timeout {
                     return Err(TaskError::SourceUnavailable { url, message });
                 }
-                tracing::info!(url, message, "source failed; trying again");
+                self.client.meter.note_retry(self.url(self.current), &message);
                 self.refused_since = None;
                 retry_after = asked;
             }
             Trouble::Missing { message } | Trouble::Refused { message } => {
-                tracing::info!(url, message, "source refused; trying again");
+                self.client.meter.note_retry(self.url(self.current), &message);
                 let since = *self.refused_since.get_or_insert_with(Instant::now);
                 if since.elapsed() > patience {
                     return Err(TaskError::SourceUnavailable { url, message });

@@ -184,7 +184,7 @@ impl Injection {
             if is_refused || attempt == ATTEMPTS {
                 return Err(TaskError::SourceUnavailable { url, message });
             }
-            tracing::info!(url, message, attempt, "file download failed; trying again");
+            self.meter.note_retry(&url, &message);
             attempt += 1;
             self.unless_stopped(tokio::time::sleep(backoff.next_delay()))?;
         }

@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use bessemer_image::permit::masked;
 use bessemer_proto::v1::Progress;
 
 /// Over how long the rate is averaged: calm enough to read, quick enough to show a stall.
@@ -12,6 +13,9 @@ const RATE_WINDOW: Duration = Duration::from_secs(2);
 
 /// Longest message of a task: a line on a screen or two.
 const MESSAGE_CHARACTERS_MAX: usize = 200;
+
+/// An attempt ends within this time, so an older error is no longer being retried.
+const RETRY_SHOWN_FOR: Duration = Duration::from_secs(60);
 
 /// Parts of a disk that its map tells apart: as many as can be seen in a row.
 const MAP_PARTS: usize = 96;
@@ -25,6 +29,15 @@ pub(crate) struct Meter {
     /// Of what is done, the bytes that have a place, in equal parts of the whole.
     written: [AtomicU64; MAP_PARTS],
     message: Mutex<String>,
+    retry: Mutex<Option<Retry>>,
+}
+
+/// A failed download that is tried again.
+#[derive(Debug)]
+struct Retry {
+    url: String,
+    error: String,
+    at: Instant,
 }
 
 impl Default for Meter {
@@ -35,6 +48,7 @@ impl Default for Meter {
             wire_bytes: AtomicU64::default(),
             written: std::array::from_fn(|_| AtomicU64::default()),
             message: Mutex::default(),
+            retry: Mutex::default(),
         }
     }
 }
@@ -99,6 +113,29 @@ impl Meter {
         *self.message.lock().unwrap_or_else(PoisonError::into_inner) = short;
     }
 
+    /// Logs a failed download that is tried again, and shows it on the node.
+    pub(crate) fn note_retry(&self, url: &str, message: &str) {
+        tracing::info!(url = masked(url), message, "download failed; trying again");
+        let error = format!("the agent cannot get {}: {message}", masked(url));
+        *self.retry() = Some(Retry { url: url.to_owned(), error, at: Instant::now() });
+    }
+
+    /// Data has arrived from the URL.
+    pub(crate) fn end_retry(&self, url: &str) {
+        self.retry().take_if(|retry| retry.url == url);
+    }
+
+    fn retried_error(&self, now: Instant) -> String {
+        let retry = self.retry();
+        let recent =
+            retry.as_ref().filter(|it| now.saturating_duration_since(it.at) < RETRY_SHOWN_FOR);
+        recent.map(|it| it.error.clone()).unwrap_or_default()
+    }
+
+    fn retry(&self) -> MutexGuard<'_, Option<Retry>> {
+        self.retry.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn message(&self) -> String {
         self.message.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -144,6 +181,7 @@ impl Reporter {
             bytes_per_second,
             message: meter.message(),
             disk_map: meter.disk_map(),
+            retried_error: meter.retried_error(now),
             ..Progress::default()
         }
     }

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
+use super::stall::Stall;
 use super::{boot_agent, protection};
 use crate::agent::sessions::{CheckedTask, Session, Updates};
 use bessemer_domain::model::node::StepKind;
@@ -73,10 +74,16 @@ pub(super) async fn follow(
     mut updates: watch::Receiver<Option<TaskUpdate>>,
 ) -> Option<Result<Option<TaskResult>, Failure>> {
     let task_id = job.task_id();
+    let mut stall = Stall::new();
     loop {
         let update = updates.borrow_and_update().clone();
         match update.filter(|update| update.task_id == task_id).and_then(|update| update.update) {
-            Some(Update::Progress(progress)) => context.progress.note(job.node, progress),
+            Some(Update::Progress(progress)) => {
+                if let Err(failure) = stall.check(context, job, &progress) {
+                    return Some(Err(failure));
+                }
+                context.progress.note(job.node, progress);
+            }
             Some(Update::Succeeded(success)) => return Some(Ok(success.result)),
             Some(Update::Failed(TaskFailed { reason, message })) => {
                 return Some(Err(Failure { reason, message }));

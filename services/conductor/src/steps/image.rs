@@ -1,5 +1,6 @@
 //! Steps around the image: having it prepared and written.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bessemer_domain::Reason;
@@ -191,7 +192,10 @@ async fn keep_supplied(
             hopeless_since = None;
             continue;
         }
-        match pack_source(context, job, deployment, false).await {
+        job.is_preparing_again.store(true, Ordering::Relaxed);
+        let found = pack_source(context, job, deployment, false).await;
+        job.is_preparing_again.store(false, Ordering::Relaxed);
+        match found {
             Ok(found) => {
                 hopeless_since = None;
                 task.send_if_modified(|task| has_moved(task, found));

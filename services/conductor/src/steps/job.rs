@@ -39,6 +39,8 @@ pub(crate) struct Job {
     pub(super) deadline: Arc<Deadline>,
     /// The boots in a row that have stalled.
     pub(super) failed_boots: Arc<AtomicU32>,
+    /// Set while the caches are asked for the image of a running transfer.
+    pub(super) is_preparing_again: Arc<AtomicBool>,
 }
 
 /// Shows on the node until an attempt succeeds or the job ends.
@@ -118,6 +120,7 @@ impl Job {
             is_restart_own: Arc::default(),
             deadline,
             failed_boots: Arc::default(),
+            is_preparing_again: Arc::default(),
             scope,
         }
     }

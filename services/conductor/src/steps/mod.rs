@@ -42,6 +42,7 @@ mod rescue;
 mod restart;
 mod root_disk;
 mod run;
+mod stall;
 mod standby;
 mod survey;
 #[cfg(test)]
