@@ -331,6 +331,11 @@ pub trait Bmc: Debug + Send + Sync {
         Box::pin(std::future::ready(Ok(None)))
     }
 
+    /// Whether the BMC has reported the latest update through this object as successful.
+    fn has_confirmed_update(&self) -> bool {
+        false
+    }
+
     /// Makes the later calls part of `scope`. Without one, each call reads the machine anew.
     fn enter(&mut self, _scope: crate::Scope) {}
 

@@ -112,6 +112,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             .and_then(Reason::named)
             .map_or("", Reason::remedy)
             .to_owned(),
+        failed: node.has_failed(),
         waiting_on: effects::waiting_on(state, node).map(|wait| v1::WaitingOn {
             what: wait.what,
             since: Some(time::to_proto(wait.since)),

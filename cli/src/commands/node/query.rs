@@ -52,6 +52,9 @@ pub(crate) struct List {
     /// Filter by whether the node has an allocation.
     #[arg(long, value_name = "true|false")]
     allocated: Option<bool>,
+    /// Only nodes that have failed, in whatever state, or with false only the others.
+    #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+    failed: Option<bool>,
     /// Filter by fault, such as `clean failure`.
     #[arg(long, default_value = "", hide_default_value = true)]
     fault: String,
@@ -78,6 +81,7 @@ impl List {
             protected: self.protected,
             retired: self.retired,
             allocated: self.allocated,
+            failed: self.failed,
             fault: self.fault,
             traits: self.traits,
         };

@@ -193,12 +193,14 @@ impl FromStr for Selector {
                 "maintenance" => filter.maintenance = flag()?,
                 "protected" => filter.protected = flag()?,
                 "retired" => filter.retired = flag()?,
+                "failed" => filter.failed = flag()?,
                 "allocated" if value == "any" => {}
                 "allocated" => filter.allocated = flag().map_err(|error| error + ", or any")?,
                 _ => {
                     return Err(format!(
                         "`{key}` is not one of: state, driver, resource_class, trait, conductor_group, conductor, owner, \
-                         lessee, shard, parent_node, chassis, fault, maintenance, protected, retired, allocated"
+                         lessee, shard, parent_node, chassis, fault, maintenance, protected, retired, allocated, \
+                         failed"
                     ));
                 }
             }

@@ -1,5 +1,6 @@
 //! Follows a firmware update while the BMC writes it.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use reqwest::StatusCode;
@@ -33,6 +34,7 @@ pub(super) async fn follow(
     before: &[update::Component],
     answer: Answer,
 ) -> Result<Option<StagedTask>, HardwareError> {
+    service.has_completed_task.store(false, Ordering::Relaxed);
     let answer = answer.accepted()?;
     if task::started_by(&answer).is_some() {
         return task::finish_or_stage(service, answer, QUEUE_TIMEOUT).await;
@@ -66,7 +68,10 @@ pub(super) async fn follow(
                         format!("the update ended as Error {}", ilo(&now, "Result/MessageId"));
                     return Err(answer.request.failed(text.trim_end(), false));
                 }
-                _ => return Ok(None),
+                state => {
+                    service.has_completed_task.store(state == "Complete", Ordering::Relaxed);
+                    return Ok(None);
+                }
             },
         }
         sleep(PAUSE_MAX).await;

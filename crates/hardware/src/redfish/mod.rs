@@ -320,6 +320,10 @@ impl Bmc for Machine {
         self.holds_medium().boxed()
     }
 
+    fn has_confirmed_update(&self) -> bool {
+        self.service.has_completed_task.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     fn enter(&mut self, scope: crate::Scope) {
         self.service.scope = Some(scope);
     }

@@ -1,6 +1,7 @@
 //! A BMC's Redfish service over HTTP: requests with a bounded wait and bounded answers.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bessemer_runtime::chain;
@@ -49,6 +50,8 @@ pub(super) struct Service {
     pub(super) memory: Memory,
     pub(super) request_timeout: Duration,
     pub(super) scope: Option<Scope>,
+    /// Whether the BMC has reported a task as successful since the latest firmware image.
+    pub(super) has_completed_task: Arc<AtomicBool>,
     secrets: Arc<[String]>,
 }
 
@@ -84,6 +87,7 @@ impl Service {
             memory,
             request_timeout,
             scope: None,
+            has_completed_task: Arc::default(),
             secrets,
         }
     }

@@ -1,5 +1,6 @@
 //! Asynchronous operations: tasks (DSP0266 12.2), and the jobs that continue them.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bessemer_runtime::Backoff;
@@ -99,7 +100,11 @@ async fn follow(
         match read(service, &path).await? {
             None if last_active.elapsed() < APPEAR_TIMEOUT => {}
             // A BMC that has updated itself may have lost the task. Callers read the result back.
-            None | Some(State::Done) => return Ok(None),
+            None => return Ok(None),
+            Some(State::Done) => {
+                service.has_completed_task.store(true, Ordering::Relaxed);
+                return Ok(None);
+            }
             Some(State::Failed(text)) => return Err(failed(&path, text, false)),
             Some(State::Continued(job)) if same_path(&job, &path) => return Ok(None),
             Some(State::Continued(job)) => {

@@ -33,6 +33,7 @@ struct Looked {
     member_lag: Family<[(&'static str, String); 1], Gauge<u64, AtomicU64>>,
     nodes: Family<Labels<1>, Gauge>,
     maintenance: Gauge,
+    failed: Gauge,
     waiting: Gauge,
     late: Gauge,
     unowned: Gauge,
@@ -85,6 +86,7 @@ impl Looked {
         );
         r.register("nodes", "Nodes in each provision state", self.nodes.clone());
         r.register("nodes_in_maintenance", "Nodes in maintenance", self.maintenance.clone());
+        r.register("nodes_failed", "Nodes that have failed, in any state", self.failed.clone());
         r.register("nodes_waiting", "Nodes that wait for something", self.waiting.clone());
         r.register(
             "nodes_waiting_late",
@@ -142,6 +144,7 @@ impl Looked {
             self.nodes.get_or_create(&labels).set(count);
         }
         self.maintenance.set(maintenance);
+        self.failed.set(state.nodes().map(|node| i64::from(node.has_failed())).sum());
         self.waiting.set(waiting);
         self.late.set(late);
         self.unowned.set(unowned);

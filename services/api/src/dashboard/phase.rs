@@ -54,12 +54,8 @@ impl Phase {
         }
     }
 
-    /// A node whose BMC could not be verified returns to `enroll`, which is otherwise idle.
     pub(super) fn of_node(node: &Node) -> Self {
-        match node.provision.state {
-            ProvisionState::Enroll if node.last_error.is_some() => Self::Failed,
-            state => Self::of(state),
-        }
+        if node.has_failed() { Self::Failed } else { Self::of(node.provision.state) }
     }
 
     /// Its name, which is also that of its style.
@@ -81,6 +77,18 @@ impl Phase {
             Self::Busy => "◐",
             Self::Active => "●",
             Self::Failed => "✕",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_states_are_those_of_the_core() {
+        for state in ProvisionState::ALL {
+            assert_eq!(Phase::of(*state) == Phase::Failed, state.is_failure(), "{state}");
         }
     }
 }

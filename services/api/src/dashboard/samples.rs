@@ -88,7 +88,7 @@ impl Sample {
     fn of(state: &State, completed: u64, commits: crate::operations::commit::Latency) -> Self {
         let mut sample = Self { nodes: Default::default(), completed, commits };
         for node in state.nodes() {
-            let phase = Phase::of(node.provision.state);
+            let phase = Phase::of_node(node);
             if let Some(place) = Phase::ALL.iter().position(|known| *known == phase) {
                 sample.nodes[place] += 1;
             }

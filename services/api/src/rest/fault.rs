@@ -246,7 +246,7 @@ impl IntoResponse for Fault {
             let code = if self.status.is_server_error() { "Server" } else { "Client" };
             json!({
                 "faultcode": code,
-                "faultstring": mark_empty(&self.message),
+                "faultstring": super::remedies::for_rest(&mark_empty(&self.message)),
                 "debuginfo": null,
                 "reason": self.reason,
             })

@@ -26,6 +26,7 @@ mod path;
 mod port;
 mod portgroup;
 mod query;
+mod remedies;
 mod resource;
 mod root;
 mod routes;

@@ -391,6 +391,10 @@ impl Bmc<'_> {
         Ok(self.machine.upload_firmware(component, file, &|| permit.entitled()).await?)
     }
 
+    pub(crate) fn has_confirmed_update(&self) -> bool {
+        self.machine.has_confirmed_update()
+    }
+
     pub(crate) async fn firmware_version(
         &self,
         component: &str,

@@ -63,7 +63,15 @@ pub(super) async fn run(
             result => result,
         };
         let name = format!("image_{}", target.index);
-        staged.extend(checkpoint::staged(context, job, &name, job.persist(attempt)).await?);
+        let send = async {
+            let task = job.persist(attempt).await?;
+            // A staged task that fails ends the step before the versions are compared.
+            if task.is_some() || bmc.has_confirmed_update() {
+                checkpoint::mark(context, job, &confirmation(target)).await?;
+            }
+            Ok(task)
+        };
+        staged.extend(checkpoint::staged(context, job, &name, send).await?);
         tracing::info!(node.id = %job.node, image = masked(&target.image.to_string()), "firmware sent");
         sleep(Duration::from_secs(target.image.wait.into())).await;
         wait_until_idle(job, &bmc).await?;
@@ -89,6 +97,11 @@ pub(super) async fn run(
         }
     }
     Ok(())
+}
+
+/// The checkpoint for an image whose task the BMC reports as successful.
+fn confirmation(target: &Target<'_>) -> String {
+    format!("confirmed_{}", target.index)
 }
 
 /// The name and version of each running component.
@@ -191,8 +204,16 @@ async fn verify(
     } else if restarts_bmc_later(context, job)? && name.to_ascii_lowercase().contains("bmc") {
         "its version is unchanged before the restart of the BMC"
     } else {
-        read_back::until_applied(context, job, || async { Ok(read().await?.err()) }).await?;
-        "the BMC no longer shows the new version"
+        let applied = read_back::until_applied(context, job, || async { Ok(read().await?.err()) });
+        // The image may be the installed one. Metal3 cannot give a version, and repeats a failure.
+        let may_be_same = expected.version.is_none()
+            && checkpoint::find(context, job, &confirmation(target)).is_some();
+        match applied.await {
+            Err(failure) if may_be_same && failure.reason == Reason::NotApplied.as_str() => {
+                "version unchanged, although the BMC reports success"
+            }
+            applied => applied.map(|()| "the BMC no longer shows the new version")?,
+        }
     };
     match job.persist(read).await? {
         Ok(note) => read_back::note(context, job, note).await,

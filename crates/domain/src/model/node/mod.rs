@@ -11,6 +11,7 @@ mod deploy_interface;
 mod deployment;
 mod disk_hint;
 mod disk_policy;
+mod failure;
 mod feature_level;
 mod firmware;
 mod firmware_expectation;

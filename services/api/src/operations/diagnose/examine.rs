@@ -364,19 +364,13 @@ fn nodes(seen: &Seen) -> Vec<Finding> {
             let what = format!("past the deadline, waiting for {}", waiting.what);
             group(Severity::Problem, what, "`bessemer node show` shows more".to_owned());
         }
-        let state = &status.provision_state;
-        if state.ends_with("failed") || state == "error" {
-            let advice = format!("`bessemer node list --state \"{state}\" -o wide` shows why");
-            group(Severity::Warning, format!("`{state}`"), advice);
-        } else if !status.fault.is_empty() {
-            let advice =
-                format!("`bessemer node list --fault \"{}\" -o wide` shows why", status.fault);
-            group(Severity::Warning, format!("with fault `{}`", status.fault), advice);
-        }
     }
     for ((severity, what, advice), labels) in groups {
         let message = format!("{} {what}: {}", labels.len(), examples(&labels));
         subject.note(severity, message, advice);
+    }
+    for (message, advice) in super::causes::by_cause(&seen.nodes) {
+        subject.warn(message, advice);
     }
     subject.or_well(|| format!("{}, none of them failed or late", seen.nodes.len()))
 }

@@ -1,5 +1,6 @@
 //! Examines the whole site, and says what is wrong and what to do about it.
 
+mod causes;
 mod cleaning;
 mod examine;
 mod settings;

@@ -102,6 +102,7 @@ impl Filter {
             && wanted.protected.is_none_or(|wanted| wanted == node.spec.protected.is_some())
             && wanted.retired.is_none_or(|wanted| wanted == node.spec.retired.is_some())
             && wanted.allocated.is_none_or(|wanted| wanted == node.allocation.is_some())
+            && wanted.failed.is_none_or(|wanted| wanted == node.has_failed())
             && self.traits.is_subset(&node.spec.traits)
             && wanted.maintenance.is_none_or(|wanted| wanted == node.maintenance.is_some())
             && (wanted.conductor.is_empty()

@@ -3,10 +3,14 @@
 use axum::extract::{Path, Query as Pairs};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use bessemer_proto::{message, v1};
+use bessemer_wire::Failure;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::reference;
 use crate::operations::api::Freshness;
+use crate::operations::project;
 use crate::rest::asked::Asked;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
@@ -20,6 +24,9 @@ const METHODS: [(&str, &str, &str); 4] = [
     ("get_all_subscriptions", "GET", "Lists the event subscriptions."),
     ("get_subscription", "GET", "Shows an event subscription. Requires id."),
 ];
+
+/// The method for `bessemer node accept-machine`, which every hardware type has.
+const ACCEPT_MACHINE: &str = "accept_machine";
 
 /// `GET /v1/nodes/{node}/vendor_passthru/methods`
 pub(in crate::rest) async fn methods(
@@ -50,6 +57,9 @@ pub(in crate::rest) async fn call(
     reference.find(&rest.api.state(Freshness::Latest).await?)?;
     let mut query = Query::new(pairs);
     let method = query.take("method").unwrap_or_default();
+    if method == ACCEPT_MACHINE && verb == Method::POST {
+        return accept_machine(&rest, &asked, node, body).await;
+    }
     if !METHODS.iter().any(|(name, its_verb, _)| *name == method && *its_verb == verb) {
         return Err(Fault::bad_request(format!(
             "there is no vendor method `{method}` for {verb}; see vendor_passthru/methods"
@@ -61,4 +71,36 @@ pub(in crate::rest) async fn call(
         Value::Null => StatusCode::NO_CONTENT.into_response(),
         result => answer::ok(&result),
     })
+}
+
+async fn accept_machine(
+    rest: &Shared,
+    asked: &Asked,
+    node: String,
+    body: Body,
+) -> Result<Response, Fault> {
+    #[derive(Default, Deserialize)]
+    #[serde(deny_unknown_fields, default)]
+    struct Arguments {
+        force: bool,
+        port_addresses: Vec<String>,
+    }
+    if asked.project().is_some() {
+        let state = rest.api.state(Freshness::Latest).await?;
+        let node = reference(&node)?.find_for(asked.project(), &state)?;
+        let reason = "that requires access to all nodes";
+        return Err(Failure::from(project::denied(
+            asked.project(),
+            "accept a machine for",
+            node,
+            reason,
+        ))
+        .into());
+    }
+    let Arguments { force, port_addresses } =
+        serde_json::from_value(body.optional_object()?.into())
+            .map_err(|error| Fault::bad_request(format!("{ACCEPT_MACHINE}: {error}")))?;
+    let request = message!(v1::AcceptMachineRequest { node, force, port_addresses });
+    rest.api.accept_machine(&asked.requester(), request).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
