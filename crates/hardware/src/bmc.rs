@@ -336,6 +336,12 @@ pub trait Bmc: Debug + Send + Sync {
         false
     }
 
+    /// As [`Self::serial_console`], but also by a way on which the user can reach the BMC's own
+    /// shell. It must not be opened for a project.
+    fn operator_console(&self, take_over: bool) -> Outcome<'_, SerialConsole> {
+        self.serial_console(take_over)
+    }
+
     /// Makes the later calls part of `scope`. Without one, each call reads the machine anew.
     fn enter(&mut self, _scope: crate::Scope) {}
 

@@ -23,6 +23,7 @@ mod profile;
 mod raid;
 pub mod redfish;
 mod scope;
+mod ssh;
 mod system;
 
 pub use address::check_address;

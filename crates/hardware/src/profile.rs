@@ -38,6 +38,10 @@ pub(crate) struct Profile {
     pub(crate) needs_volume_name: bool,
     /// Some models give `CapacityBytes` in MiB.
     pub(crate) may_count_mib: bool,
+    /// The command that attaches an SSH session to the serial console. Empty if none is needed.
+    pub(crate) ssh_console: Option<&'static str>,
+    /// The port for that, if it is not the BMC's usual SSH port.
+    pub(crate) ssh_console_port: Option<u64>,
 }
 
 const STANDARD: Profile = Profile {
@@ -56,6 +60,8 @@ const STANDARD: Profile = Profile {
     ipmi_uefi_disk: 0x08,
     needs_volume_name: false,
     may_count_mib: false,
+    ssh_console: None,
+    ssh_console_port: None,
 };
 
 /// The first entry that matches applies.
@@ -65,6 +71,8 @@ const PROFILES: &[Profile] = &[
         name: "openbmc",
         manager_model: Some("openbmc"),
         needs_https_media: true,
+        ssh_console: Some(""),
+        ssh_console_port: Some(2200),
         ..STANDARD
     },
     // Source: Ironic, `redfish/boot.py`. `Cd` is the virtual drive only in iDRAC 9 with firmware 6 or 7.
@@ -73,6 +81,7 @@ const PROFILES: &[Profile] = &[
         vendors: &["dell"],
         firmware_majors: &["6", "7"],
         has_dell_jobs: true,
+        ssh_console: Some("console com2"),
         ..STANDARD
     },
     // Source: Ironic, `drac/boot.py`. iDRAC 8, older iDRAC 9, and iDRAC 10, whose versions start again at 1.
@@ -81,6 +90,7 @@ const PROFILES: &[Profile] = &[
         vendors: &["dell"],
         boots_cd_by_dell_import: true,
         has_dell_jobs: true,
+        ssh_console: Some("console com2"),
         ..STANDARD
     },
     // Sources: Ironic bug 2053064; Lenovo's XClarity Controller REST API guide.
@@ -91,10 +101,19 @@ const PROFILES: &[Profile] = &[
         keeps_uefi_boot_order: true,
         drive_prefix: "EXT",
         needs_volume_name: true,
+        ssh_console: Some("console 1"),
         ..STANDARD
     },
     // Source: a recording of a UCS S3260.
-    Profile { name: "cisco", vendors: &["cisco"], may_count_mib: true, ..STANDARD },
+    Profile {
+        name: "cisco",
+        vendors: &["cisco"],
+        may_count_mib: true,
+        ssh_console: Some("connect host"),
+        ..STANDARD
+    },
+    // Source: HPE's iLO scripting and command line guide.
+    Profile { name: "hpe", vendors: &["hpe", "hp"], ssh_console: Some("vsp"), ..STANDARD },
     // Sources: sushy, `system.py`; Supermicro FAQ 25559.
     Profile {
         name: "supermicro",
@@ -103,6 +122,7 @@ const PROFILES: &[Profile] = &[
         cd_sources: &["UsbCd", "Cd"],
         needs_full_boot_request: true,
         ipmi_uefi_disk: 0x24,
+        ssh_console: Some("start /system1/sol1"),
         ..STANDARD
     },
     // Source: Ironic, `redfish/management.py`.
@@ -133,7 +153,7 @@ impl Profile {
         else {
             return Ok(None);
         };
-        let reason = "is not one of auto, ami, cisco, dell, dell-oem, lenovo, openbmc, standard and supermicro";
+        let reason = "is not one of auto, ami, cisco, dell, dell-oem, hpe, lenovo, openbmc, standard and supermicro";
         let profile = PROFILES.iter().find(|profile| profile.name == name);
         profile.map(Some).ok_or_else(|| wrong("bmc_profile", &name.into(), reason))
     }

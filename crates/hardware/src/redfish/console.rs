@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
+use super::Machine;
 use super::access::Access;
 use super::resource::Resource;
-use super::service::Service;
-use crate::HardwareError;
+use crate::{Bmc, HardwareError, SerialConsole, ssh};
+
+const SSH_PORT: u64 = 22;
 
 /// Ways that a system can have to its console.
 const WAYS: [&str; 4] = ["IPMI", "SSH", "Telnet", "WebSocket"];
@@ -25,41 +27,134 @@ pub(super) fn ipmi_info(access: &Access, driver_info: &Map<String, Value>) -> Ma
     same.chain(own.map(|(key, value)| (key.clone(), value.clone()))).collect()
 }
 
-/// The port at which the BMC serves the console by IPMI, if it names one.
-///
-/// # Errors
-/// [`HardwareError::Bmc`] when it does not serve it so, with the ways that there are.
-pub(super) async fn ipmi_port(
-    service: &Service,
-    system: &Resource,
-) -> Result<Option<u64>, HardwareError> {
-    let mut ways = BTreeSet::new();
-    for way in WAYS {
-        if system.flag(&format!("/SerialConsole/{way}/ServiceEnabled"))? == Some(true) {
-            ways.insert(way.to_owned());
+/// The ways to the console that are switched on.
+#[derive(Debug, Default)]
+pub(super) struct Ways {
+    /// With its port, if the BMC names one.
+    ipmi: Option<Option<u64>>,
+    /// The port, and the command that attaches to the console.
+    ssh: Option<(u64, String)>,
+    /// The reason why IPMI cannot be used.
+    obstacle: String,
+}
+
+const SSH_ADVICE: &str = "by SSH, for operators, once driver_info.console_ssh_hostkey has the key \
+                          that `ssh-keyscan` prints for the BMC";
+
+impl Ways {
+    /// The remark of a probe.
+    pub(super) fn describe(&self, system: &Resource) -> Result<String, HardwareError> {
+        match (&self.ipmi, &self.ssh) {
+            (Some(_), _) => Ok("by IPMI".to_owned()),
+            (None, Some(_)) => Ok(SSH_ADVICE.to_owned()),
+            (None, None) => Err(system.request.failed(&self.obstacle, false)),
         }
     }
-    if ways.is_empty() {
-        for path in service.manager_paths(system).await? {
-            let manager = service.get(&path).await?;
-            let told = manager.texts("/SerialConsole/ConnectTypesSupported")?;
-            ways.extend(told.into_iter().flatten().map(str::to_owned));
-            // iDRAC lists no way to its console, but has Serial-over-LAN whenever IPMI is enabled.
-            if ways.is_empty()
-                && let Some(protocols) = service.linked(&manager, "/NetworkProtocol").await?
-                && protocols.body["IPMI"]["ProtocolEnabled"] == true
-            {
-                return Ok(protocols.body["IPMI"]["Port"].as_u64());
+}
+
+impl Machine {
+    /// A BMC lists the ways that it supports, also those whose protocol is off.
+    pub(super) async fn console_ways(&self, system: &Resource) -> Result<Ways, HardwareError> {
+        let mut listed = BTreeSet::new();
+        for way in WAYS {
+            if system.flag(&format!("/SerialConsole/{way}/ServiceEnabled"))? == Some(true) {
+                listed.insert(way.to_owned());
             }
         }
+        let mut protocols = Value::Null;
+        if let Some(manager) = self.service.manager(system).await? {
+            let supported = manager.texts("/SerialConsole/ConnectTypesSupported")?;
+            if listed.is_empty() {
+                listed.extend(supported.into_iter().flatten().map(str::to_owned));
+            }
+            let found = self.service.linked(&manager, "/NetworkProtocol").await?;
+            protocols = found.map(|it| it.body).unwrap_or_default();
+        }
+        // iDRAC lists no way to its console, but has each one whose protocol is enabled.
+        let is_on = |way: &str| match protocols[way]["ProtocolEnabled"].as_bool() {
+            Some(is_enabled) => is_enabled && (listed.is_empty() || listed.contains(way)),
+            None => listed.contains(way),
+        };
+        let own = &system.body["SerialConsole"];
+        let ipmi_port = own["IPMI"]["Port"].as_u64();
+        let ipmi_port =
+            ipmi_port.or_else(|| protocols["IPMI"]["Port"].as_u64().filter(|_| listed.is_empty()));
+        let profile = self.profile(system).await?;
+        let is_direct = own["SSH"]["SharedWithManagerCLI"] == false;
+        let command = self.ssh.command.as_deref().or(profile.ssh_console);
+        let command = command
+            .or_else(|| own["SSH"]["ConsoleEntryCommand"].as_str())
+            .or_else(|| is_direct.then_some(""));
+        let port =
+            self.ssh.port.or_else(|| own["SSH"]["Port"].as_u64()).or(profile.ssh_console_port);
+        let port = port.or_else(|| protocols["SSH"]["Port"].as_u64()).unwrap_or(SSH_PORT);
+        let has_ssh = is_on("SSH") || self.ssh.host_key.is_some();
+        let mut obstacle = if listed.contains("IPMI") {
+            "IPMI over LAN is switched off in the BMC".to_owned()
+        } else {
+            let listed = listed.iter().cloned().collect::<Vec<_>>().join(", ");
+            let offered = if listed.is_empty() { "no serial console" } else { &listed };
+            format!("consoles are opened by IPMI or SSH, and the BMC offers {offered}")
+        };
+        if has_ssh && command.is_none() {
+            obstacle +=
+                "; for SSH, set driver_info.console_ssh_command to the BMC's attach command";
+        }
+        Ok(Ways {
+            ipmi: is_on("IPMI").then_some(ipmi_port),
+            ssh: command.filter(|_| has_ssh).map(|command| (port, command.to_owned())),
+            obstacle,
+        })
     }
-    if ways.contains("IPMI") {
-        return Ok(system.body.pointer("/SerialConsole/IPMI/Port").and_then(Value::as_u64));
+
+    pub(super) async fn open_ipmi_console(
+        &self,
+        take_over: bool,
+    ) -> Result<SerialConsole, HardwareError> {
+        let system = self.system().await?;
+        // With keys of its own for IPMI, the operator knows better than the BMC's list.
+        let ways = match self.console_ways(&system).await {
+            Err(error) if self.has_ipmi_keys && !error.is_retryable() => Ways::default(),
+            ways => ways?,
+        };
+        if ways.ipmi.is_none() && !self.has_ipmi_keys {
+            let other =
+                ways.ssh.map(|_| format!("; the console opens {SSH_ADVICE}")).unwrap_or_default();
+            return Err(system.request.failed(format!("{}{other}", ways.obstacle), false));
+        }
+        let mut info = self.ipmi_info.clone();
+        if let Some(port) = ways.ipmi.flatten() {
+            info.entry("ipmi_port").or_insert_with(|| port.into());
+        }
+        self.ipmi.machine(&info)?.serial_console(take_over).await
     }
-    let ways = ways.into_iter().collect::<Vec<_>>().join(", ");
-    let offered = if ways.is_empty() { "no serial console" } else { ways.as_str() };
-    let answer = format!("consoles are opened by IPMI alone, and the BMC offers {offered}");
-    Err(system.request.failed(answer, false))
+
+    /// See [`Bmc::operator_console`].
+    pub(super) async fn open_any_console(
+        &self,
+        take_over: bool,
+    ) -> Result<SerialConsole, HardwareError> {
+        let Some(host_key) = self.ssh.host_key.clone() else {
+            return self.open_ipmi_console(take_over).await;
+        };
+        let system = self.system().await?;
+        let ways = self.console_ways(&system).await?;
+        let (port, command) =
+            ways.ssh.ok_or_else(|| system.request.failed(ways.obstacle, false))?;
+        let missing = HardwareError::DriverInfoMissing { key: "redfish_username", hint: "" };
+        let login = self.service.login.clone().ok_or(missing)?;
+        let host = self.service.origin.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let target = ssh::Target {
+            host: host.to_owned(),
+            port,
+            username: login.username,
+            password: login.password,
+            host_key,
+            command,
+            timeout: self.service.request_timeout,
+        };
+        Box::pin(target.open()).await
+    }
 }
 
 #[cfg(test)]

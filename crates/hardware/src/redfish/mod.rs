@@ -53,7 +53,7 @@ use crate::profile::Profile;
 use crate::{
     Bmc, BootDevice, BootMode, Disk, Entitled, Firmware, FirmwareChange, FirmwareFile,
     HardwareError, HealthReport, Indicator, Inventory, SerialConsole, StagedTask, Subscriptions,
-    Summary, SystemInfo, Update, Upkeep, Volume, WantedVolume,
+    Summary, SystemInfo, Update, Upkeep, Volume, WantedVolume, ssh,
 };
 use access::Access;
 use clients::Clients;
@@ -97,6 +97,7 @@ pub struct Machine {
     ipmi_info: Map<String, Value>,
     /// Whether the node has keys of its own for that.
     has_ipmi_keys: bool,
+    ssh: ssh::Keys,
     boots_by_http: bool,
     /// `bmc_profile`.
     profile: Option<&'static Profile>,
@@ -175,6 +176,7 @@ impl Redfish {
             has_ipmi_keys: driver_info
                 .keys()
                 .any(|key| key.starts_with("ipmi_") && key != "ipmi_verify_ca"),
+            ssh: ssh::Keys::read(driver_info)?,
             boots_by_http: false,
             forced_persistence: forced_persistence(driver_info),
             profile: Profile::configured(driver_info)?,
@@ -398,19 +400,11 @@ impl Bmc for Machine {
         &self,
         take_over: bool,
     ) -> BoxFuture<'_, Result<SerialConsole, HardwareError>> {
-        async move {
-            let port = match console::ipmi_port(&self.service, &self.system().await?).await {
-                // The operator knows better than the BMC's own list.
-                Err(error) if self.has_ipmi_keys && !error.is_retryable() => None,
-                port => port?,
-            };
-            let mut info = self.ipmi_info.clone();
-            if let Some(port) = port.map(Value::from) {
-                info.entry("ipmi_port").or_insert(port);
-            }
-            self.ipmi.machine(&info)?.serial_console(take_over).await
-        }
-        .boxed()
+        self.open_ipmi_console(take_over).boxed()
+    }
+
+    fn operator_console(&self, take_over: bool) -> Outcome<'_, SerialConsole> {
+        self.open_any_console(take_over).boxed()
     }
 
     fn boot_installed_system<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
@@ -580,5 +574,6 @@ impl Bmc for Machine {
 
 /// Parses the keys that say how the BMC is reached.
 pub(crate) fn check(driver_info: &Map<String, Value>) -> Result<(), HardwareError> {
+    ssh::Keys::read(driver_info)?;
     access::Access::read(driver_info).map(drop)
 }

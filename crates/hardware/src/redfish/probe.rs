@@ -9,7 +9,7 @@ use super::boot::{self, Source};
 use super::drive::Medium;
 use super::resource::Resource;
 use super::service::unanswered;
-use super::{Machine, ami, console, dell, firmware, health, inventory, power, update};
+use super::{Machine, ami, dell, firmware, health, inventory, power, update};
 use crate::profile::Profile;
 use crate::{BootDevice, HardwareError, Interface, NetworkProtocol, Summary};
 
@@ -102,7 +102,7 @@ impl Machine {
             ("RAID", finding(self.probe_raid(&system).await)),
             (
                 "console",
-                finding(console::ipmi_port(service, &system).await.map(|_| "by IPMI".to_owned())),
+                finding(self.console_ways(&system).await.and_then(|ways| ways.describe(&system))),
             ),
         ];
         let bmc =

@@ -41,7 +41,9 @@ impl Api {
             Ok::<_, Failure>((node.id, conductor_address(state, node)?))
         };
         let (node, address) = self.look(Freshness::Latest, place).await??;
-        let open = OpenConsole { node: node.to_string(), actor: who.actor(), ..open };
+        let is_site_operator = who.project().is_none();
+        let open =
+            OpenConsole { node: node.to_string(), actor: who.actor(), is_site_operator, ..open };
         let first = ConsoleRequest { request: Some(Asked::Open(open)) };
         let project = who.project().map(str::to_owned);
         let sight = Sight { ledger: self.ledger.clone(), node, project };

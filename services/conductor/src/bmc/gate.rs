@@ -478,9 +478,17 @@ impl Bmc<'_> {
     }
 
     /// Opens the machine's serial console. Changes nothing, so anybody may ask.
-    pub(crate) async fn serial_console(&self, take_over: bool) -> Result<SerialConsole, BmcError> {
+    pub(crate) async fn serial_console(
+        &self,
+        take_over: bool,
+        is_site_operator: bool,
+    ) -> Result<SerialConsole, BmcError> {
         self.confirm().await?;
-        Ok(self.machine.serial_console(take_over).await?)
+        if is_site_operator {
+            Ok(self.machine.operator_console(take_over).await?)
+        } else {
+            Ok(self.machine.serial_console(take_over).await?)
+        }
     }
 }
 

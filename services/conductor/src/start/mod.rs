@@ -294,7 +294,7 @@ fn assemble(
         Arc::clone(&rejected_logins),
         config.sensors,
     ));
-    let consoles = Consoles::new(gate.clone());
+    let consoles = Consoles::new(gate.clone(), logs.clone());
     handle.spawn(power_sync::run(
         gate.clone(),
         rejected_logins,
@@ -328,6 +328,7 @@ fn assemble(
         progress: progress.clone(),
         logs: logs.clone(),
         boots: boots.clone(),
+        consoles: consoles.clone(),
         settings,
     };
     let power = PowerControl {

@@ -113,6 +113,10 @@ async fn power_cycle(context: &Context, job: &Job) -> Result<(), Failure> {
     Box::pin(super::network::renew_boot_options(context, job)).await?;
     // Made after that: an IPMI client states the recorded boot mode with every boot device.
     let bmc = bmc(context, job)?;
+    // A machine that stays on still runs its old system, until its agent connects.
+    if !stays_on {
+        context.consoles.record(job.node);
+    }
     let route = route(&node, own_iso.as_deref())?;
     context.boots.begin(job.node, Evidence::new(route, bmc_address(&node)));
     // Again from the first, if the last fails: a BMC that was restarted in between holds no medium any more.

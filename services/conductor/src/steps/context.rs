@@ -16,6 +16,7 @@ use bessemer_secrets::KeyRing;
 use super::job::{Failure, Job};
 use super::programs::Programs;
 use crate::agent::sessions::Agents;
+use crate::bmc::consoles::Consoles;
 use crate::bmc::gate::{Bmc, Gate};
 use crate::boots::Boots;
 use crate::cluster::Cluster;
@@ -41,6 +42,7 @@ pub(crate) struct Context {
     pub(crate) progress: ProgressBoard,
     pub(crate) logs: Logs,
     pub(crate) boots: Boots,
+    pub(crate) consoles: Consoles,
     pub(crate) settings: Settings,
 }
 

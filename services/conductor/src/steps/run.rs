@@ -47,6 +47,9 @@ async fn from_report_to_report(context: &Context, job: &Job) {
         if resume { "resumed" } else { "started" },
         context.cluster.own.id
     ));
+    if node_of(context, job).is_ok_and(|node| node.agent.is_some()) {
+        context.consoles.record(job.node);
+    }
     let outcome =
         deadline::within(context, job, left, Box::pin(perform(context, job, resume))).await;
     context.progress.clear(job.node);

@@ -44,7 +44,8 @@ impl Console {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let Self { node, take_over } = self;
         let actor = String::new();
-        let request = OpenConsole { node: node.clone(), take_over, actor };
+        let request =
+            OpenConsole { node: node.clone(), take_over, actor, ..OpenConsole::default() };
         let Line { typed, mut responses } = session.client.open_console(request).await?;
         eprintln!("waiting for the BMC of {node}");
         // The first answer says that it has opened the console.

@@ -19,6 +19,7 @@ use tokio::process::Command;
 
 use super::bmc::Link;
 use crate::agent::sessions::{Agents, CheckedTask, Session, Sessions, Updates};
+use crate::bmc::consoles::Consoles;
 use crate::bmc::gate::{Drivers, Gate};
 use crate::cluster::epoch::Epoch;
 use crate::cluster::{Cluster, Proposer};
@@ -53,8 +54,10 @@ pub(super) fn context(link: Link, cluster: Cluster, sessions: Sessions, logs: Lo
         transport: Transport::plain(),
         proxy: Default::default(),
     };
+    let gate = Gate::new(cluster.clone(), Arc::new(link.clone()));
     Context {
-        gate: Gate::new(cluster.clone(), Arc::new(link.clone())),
+        consoles: Consoles::new(gate.clone(), logs.clone()),
+        gate,
         cluster,
         agents: Arc::new(WatchedSessions(link.clone(), sessions)),
         images: Arc::new(link.clone()),

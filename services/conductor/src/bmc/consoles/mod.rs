@@ -2,10 +2,13 @@
 //!
 //! A console is one person's at a time. However one ends that was open, the next one waits until its BMC has let go of it.
 
-use std::collections::HashMap;
+mod recorder;
+mod transcript;
+
 use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bessemer_domain::State;
@@ -25,9 +28,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::gate::Gate;
-use super::identity::BmcError;
+use self::transcript::Transcript;
+use crate::bmc::gate::Gate;
+use crate::bmc::identity::BmcError;
 use crate::cluster::epoch::Epoch;
+use crate::logs::Logs;
 
 /// A console at which nothing is typed or printed for so long ends, as by Ironic's `[console] terminal_timeout`.
 const IDLE_MAX: Duration = Duration::from_secs(600);
@@ -55,6 +60,9 @@ pub(crate) struct Consoles {
     gate: Gate,
     holders: Arc<watch::Sender<HashMap<NodeId, Holder>>>,
     running: TaskTracker,
+    logs: Logs,
+    /// The nodes whose consoles are being recorded.
+    recorded: Arc<Mutex<HashSet<NodeId>>>,
 }
 
 /// Who has a console open.
@@ -62,13 +70,21 @@ pub(crate) struct Consoles {
 struct Holder {
     actor: String,
     since: Instant,
+    /// A recorder gives way to anyone.
+    is_recorder: bool,
     /// Is told who takes it over.
     successor: mpsc::Sender<String>,
 }
 
 impl Consoles {
-    pub(crate) fn new(gate: Gate) -> Self {
-        Self { gate, holders: Arc::default(), running: TaskTracker::new() }
+    pub(crate) fn new(gate: Gate, logs: Logs) -> Self {
+        Self {
+            gate,
+            holders: Arc::default(),
+            running: TaskTracker::new(),
+            logs,
+            recorded: Arc::default(),
+        }
     }
 
     /// Returns when this conductor is to stop, and its consoles have ended: they do with its lease.
@@ -127,7 +143,12 @@ impl Consoles {
         let mut holders = self.holders.subscribe();
         loop {
             let (successor, next) = mpsc::channel(1);
-            let new = Holder { actor: open.actor.clone(), since: Instant::now(), successor };
+            let new = Holder {
+                actor: open.actor.clone(),
+                since: Instant::now(),
+                is_recorder: false,
+                successor,
+            };
             let mut before = None;
             self.holders.send_modify(|holders| match holders.entry(node) {
                 Entry::Vacant(place) => {
@@ -135,15 +156,18 @@ impl Consoles {
                 }
                 Entry::Occupied(place) => before = Some(place.get().clone()),
             });
-            let Some(Holder { actor: holder, since, successor }) = before else { return Ok(next) };
-            if !open.take_over {
+            let Some(Holder { actor: holder, since, is_recorder, successor }) = before else {
+                return Ok(next);
+            };
+            if !open.take_over && !is_recorder {
                 let (node, held_for) = (open.node.clone(), since.elapsed());
                 return Err(Failure::ConsoleInUse { node, holder, held_for });
             }
             // Another one may have told them already.
             successor.try_send(open.actor.clone()).ok();
             // The sender lives as long as `self`.
-            holders.wait_for(|holders| !holders.contains_key(&node)).await.ok();
+            let is_gone = |it: &Holder| it.since != since;
+            holders.wait_for(|holders| holders.get(&node).is_none_or(is_gone)).await.ok();
         }
     }
 
@@ -163,7 +187,7 @@ impl Consoles {
                 Some(actor) = successor.recv() => Some(format!("{actor} has taken it over")),
             }
         });
-        let mut opening = pin!(self.open(node, open.take_over));
+        let mut opening = pin!(self.open(node, open.take_over, open.is_site_operator));
         let opened = tokio::select! {
             opened = &mut opening => opened,
             reason = &mut end => {
@@ -180,8 +204,14 @@ impl Consoles {
             Err(error) => return Some(chain(&error)),
         };
         tracing::info!(node.id = %node, audit.who = open.actor, "serial console opened");
+        let mut transcript = Transcript::new(self.logs.clone(), node);
+        let record = |printed: &[u8]| {
+            if self.is_recorded(node) {
+                transcript.push(printed);
+            }
+        };
         let reason = tokio::select! {
-            reason = carry(line, requests, outbox) => reason,
+            reason = carry(line, requests, outbox, record) => reason,
             reason = end => reason,
         };
         // The line is gone by now, which is what the machine's side ends by.
@@ -193,9 +223,14 @@ impl Consoles {
         reason
     }
 
-    async fn open(&self, node: NodeId, take_over: bool) -> Result<SerialConsole, BmcError> {
+    async fn open(
+        &self,
+        node: NodeId,
+        take_over: bool,
+        is_site_operator: bool,
+    ) -> Result<SerialConsole, BmcError> {
         let epoch = self.gate.cluster.replica.state().node(node).map_or(0, |node| node.epoch());
-        self.gate.bmc(node, Epoch(epoch))?.serial_console(take_over).await
+        self.gate.bmc(node, Epoch(epoch))?.serial_console(take_over, is_site_operator).await
     }
 }
 
@@ -204,6 +239,7 @@ async fn carry(
     line: DuplexStream,
     mut requests: Streaming<ConsoleRequest>,
     outbox: &Outbox,
+    mut record: impl FnMut(&[u8]),
 ) -> Option<String> {
     let (mut printed, mut typed) = split(line);
     let heard = Notify::new();
@@ -225,6 +261,7 @@ async fn carry(
         let mut is_heard = outbox.send(told(Told::Opened(ConsoleOpened {}))).await.is_ok();
         while is_heard && let Ok(count @ 1..) = printed.read(&mut bytes).await {
             heard.notify_one();
+            record(&bytes[..count]);
             is_heard = outbox.send(told(Told::Printed(bytes[..count].to_vec()))).await.is_ok();
         }
     };
