@@ -73,6 +73,8 @@ class Response:
     @property
     def surface(self) -> Surface:
         endpoint = self.request.endpoint
+        if "LogService/" in endpoint.name or endpoint.name.endswith("/logs"):
+            return Surface.DIAGNOSTICS
         if endpoint.listener == DASHBOARD:
             return Surface.PAGE if endpoint.is_read else Surface.FORM
         if (

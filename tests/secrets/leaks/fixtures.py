@@ -11,7 +11,7 @@ from testbed.checks import check
 from testbed.redfish import SYSTEMS
 
 from . import policy
-from .origin import checksum
+from .origin import REFUSING, checksum
 from .policy import LESSEES, OPERATORS, OWNERS, STAFF, Kind, Role
 from .site import Json, Site
 
@@ -98,6 +98,8 @@ class Fixtures:
             self.awaiting_boot,
             self.retrying,
             self.redfish,
+            self.printing_step,
+            self.refusing_bmc,
             self.spares,
             self.site_wide,
             self.inspection_rules,
@@ -255,6 +257,23 @@ class Fixtures:
         destination = self.site.url("destination of a BMC's subscription", "/events", policy.OWNER_REDACTED, ())
         self.site.origin.subscription["Destination"] = destination
         self.enroll_redfish("redfish", lessee=LESSEE)
+
+    def printing_step(self) -> None:
+        """A plug-in has printed its arguments. The next step fails, so that a support bundle has the log."""
+        node = self.provide(self.enroll("printing-step", lessee=LESSEE))
+        args = {"password": self.site.secret("password that a step prints"), "url": self.url(BY_LESSEE, "printed URL")}
+        steps: list[Json] = [
+            {"step": "print", "priority": 55, "args": args},
+            {"step": "fail", "priority": 50, "args": {"url": self.url(BY_LESSEE, "URL in a step's error")}},
+        ]
+        self.deploy(node, BY_LESSEE, "printing", "deploy failed", steps)
+
+    def refusing_bmc(self) -> None:
+        """The BMC has refused an ISO, with its password and the ISO's URL in the response."""
+        node = self.provide(self.enroll_redfish(REFUSING, lessee=LESSEE))
+        deployment = {"deploy_interface": "ramdisk", "boot_iso": self.signed(BY_LESSEE, "refused ISO", "/files/iso")}
+        self.client.must(LESSEE, "DeployNode", node=node, deployment=deployment)
+        self.site.settle(node, "deploy failed")
 
     def spares(self) -> None:
         """Nodes that an allocation could take. Only one belongs to a project."""

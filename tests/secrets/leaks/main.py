@@ -9,7 +9,7 @@ from pathlib import Path
 
 from testbed.cluster import Cluster
 
-from . import projects, search
+from . import logs, projects, search
 from .conductor_urls import ConductorUrls
 from .endpoints import Stage
 from .fixtures import Fixtures
@@ -53,6 +53,10 @@ def test(site: Site, report: Report) -> None:
         projects.check_reads(fixtures, report)
         # Later stages replace the planted values in the nodes.
         diagnostics = list(search.diagnostics(site))
+    with phase(site, "logs of operations"):
+        diagnostics += logs.read_all(fixtures)
+        logs.check_content(fixtures, report)
+        logs.check_refusals(fixtures, report)
     with phase(site, "conductor URLs"):
         urls.check_use()
         urls.check_expiry()

@@ -2,6 +2,7 @@
 
 import base64
 import hashlib
+import json
 import threading
 from collections import defaultdict
 from contextlib import ExitStack, suppress
@@ -11,6 +12,8 @@ from testbed.redfish import ROOT, Json, Reply, Service, System, collection, link
 from testbed.web import LOOPBACK
 
 EVENTS = f"{ROOT}/EventService"
+#: The system that refuses every virtual medium.
+REFUSING = "refusing-bmc"
 
 
 def disk(name: str) -> bytes:
@@ -28,6 +31,12 @@ def system_with_two_drives() -> System:
     system = System()
     system.media["USBStick"] = None
     return system
+
+
+def refusal(login: str, sent: bytes) -> Reply:
+    """Returns an error that repeats the request's password and body."""
+    message = f"account {login} may not send {sent.decode()}"
+    return Reply(400, json.dumps({"error": {"message": message}}).encode(), {"Content-Type": "application/json"})
 
 
 class Origin:
@@ -62,9 +71,13 @@ class Origin:
                 sent = self.rfile.read(int(self.headers["Content-Length"] or 0))
                 scheme, _, login = self.headers.get("Authorization", "").partition(" ")
                 if scheme == "Basic":
-                    origin.logins.add(base64.b64decode(login).decode())
+                    login = base64.b64decode(login).decode()
+                    origin.logins.add(login)
                 path = self.path.partition("?")[0].rstrip("/")
                 if path.startswith("/drop/"):
+                    return
+                if f"/{REFUSING}/" in path and path.endswith("InsertMedia"):
+                    refusal(login, sent).send(self)
                     return
                 file = origin.file(path) if self.command in ("GET", "HEAD") else None
                 (file or origin.redfish.respond(self.command, path, self.headers, sent)).send(self)

@@ -29,7 +29,7 @@ class Surface(Enum):
     PAGE = auto()
     #: A dashboard form, whose values the browser sends back.
     FORM = auto()
-    #: Logs, metrics and the support bundle, which have no caller.
+    #: Logs, metrics and the support bundle. Only the logs of operations have a caller.
     DIAGNOSTICS = auto()
 
 

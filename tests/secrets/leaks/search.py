@@ -8,6 +8,7 @@ import tarfile
 import zlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from functools import cache
 from typing import Any
 
@@ -49,13 +50,18 @@ def diagnostics(site: Site) -> Iterator[tuple[str, bytes]]:
     with tarfile.open(cluster.dir / "bundle.tar.gz") as bundle:
         for member in bundle:
             if file := bundle.extractfile(member):
-                yield f"support bundle: {member.name.rpartition('/')[2]}", file.read()
+                name = "a node's log" if member.name.endswith(".log") else member.name.rpartition("/")[2]
+                yield f"support bundle: {name}", file.read()
     tls = ssl.create_default_context(cafile=cluster.dir / "pki/ca.pem")
     for service in SERVICES:
         yield f"metrics of {service}", web.request("GET", cluster.url(f"{service}/metrics") + "/metrics", tls=tls).body
         yield f"log of {service}", (cluster.dir / f"{service}.log").read_bytes()
     for log in cluster.dir.glob("machines/*/agent.log"):
         yield "log of an agent", log.read_bytes()
+    for log in site.logs_dir.iterdir():
+        # The conductor replaces a file by renaming another.
+        with suppress(FileNotFoundError):
+            yield "file in logs.dir", log.read_bytes()
 
 
 def search_diagnostics(site: Site, files: list[tuple[str, bytes]], report: Report) -> None:

@@ -27,6 +27,7 @@ class Site:
         self.origin = Origin(cluster)
         self.endpoints = endpoints.rpcs(cluster.dir) + endpoints.routes()
         self.conductor_address = cluster.address("conductor/http")
+        self.logs_dir = cluster.dir / "operation-logs"
         self.projects = {
             Role.OWNER: "owners",
             Role.LESSEE: "lessees",
@@ -70,11 +71,12 @@ class Site:
         api = {"dashboard_listen": cluster.address("dashboard"), "conductor_lease_milliseconds": 30_000}
         # Nothing listens on this reserved port, so the conductor reports errors about the URL.
         nats = {"url": f"nats://user:{self.secret('login in the NATS URL')}@{cluster.address('nats')}"}
+        logs = {"dir": str(self.logs_dir)}
         cluster.env["BESSEMER_LOG"] = "info,bessemer=debug"
         cluster.start_all(
             api=keys | metrics["api"] | api,
             cache=metrics[CACHE] | {"file_roots": [str(cluster.dir / "files")]},
-            conductor=keys | metrics["conductor"] | {"fake": fake, "http": http, "nats": nats},
+            conductor=keys | metrics["conductor"] | {"fake": fake, "http": http, "nats": nats, "logs": logs},
         )
         del cluster.env["BESSEMER_LOG"]
 
