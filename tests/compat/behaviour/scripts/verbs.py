@@ -292,6 +292,9 @@ def machine_control(lab: Lab) -> None:
         newest = lab.json("operation", "list", "--node", "n")[0]["id"]
         case(f"operation show {newest} --wait", output=["kind", "state"])
         case("operation show 00000000-0000-4000-8000-000000000000", note="absent")
+    if lab.has("node logs"):
+        case("node logs n --source conductor --follow")
+        case("node logs absent")
     for request in ("indicator blinking n", f"media n --attach {URL}/tools.iso", "media n --detach"):
         case(
             f"node {request} --wait", "n", fields=["status.management.indicator", "status.management.virtual_media_url"]
