@@ -34,6 +34,7 @@ suite freeze ci programs "a trial freeze of the working tree" "tests/compat/free
 suite tempest ci programs "Ironic's own API tests" tests/ironic/run-tempest
 suite model ci programs "orders in a changing world: regressions and fixed seeds" tests/model/run
 suite secrets ci programs "planted secrets in every response, page, log and bundle" tests/secrets/run
+suite failures ci programs "broken deployments name their causes; logs, consoles by SSH, BMC restarts" tests/failures/run
 suite sdk ci programs "the Python SDK, its example controller, and Go stubs" tests/sdk/run
 suite deploy ci programs "virtual machine: enroll, inspect, clean, deploy" "tests/e2e-vm/run deploy"
 suite old-raid ci programs "virtual machine: a tenant's software RAID" "tests/used-servers/run foreign-arrays"

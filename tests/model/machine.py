@@ -15,7 +15,7 @@ from pathlib import Path
 
 from testbed import web
 from testbed.cluster import Cluster
-from testbed.processes import Process, kill
+from testbed.processes import Command, Process, kill
 from testbed.redfish import Json, System
 
 from .disks import GIB, Disk
@@ -240,7 +240,10 @@ class Machine(System):
         for index, disk in enumerate(self.disks.values()):
             disk.attach(self.slot(index))
             options.append(f"--disk={self.slot(index)}")
-        return self._cluster.spawn(f"agent-{self.name}", [self._cluster.programs / "bessemer-agent", *options])
+        return self._cluster.spawn(f"agent-{self.name}", self._agent_command(options))
+
+    def _agent_command(self, options: list[str]) -> Command:
+        return [self._cluster.programs / "bessemer-agent", *options]
 
     def _observe(self) -> None:
         """Records a change of the port or of what runs, and cuts the agent off outside the service networks."""

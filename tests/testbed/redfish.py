@@ -248,7 +248,7 @@ class Service(Generic[AnySystem]):
 class Bmc(Service[AnySystem]):
     """Serves one system on loopback until `owner` closes. The options are those of `Service`."""
 
-    def __init__(self, owner: ExitStack, system: AnySystem, **options: Any) -> None:
+    def __init__(self, owner: ExitStack, system: AnySystem, *, host: str = LOOPBACK, **options: Any) -> None:
         super().__init__({"1": system}, **options)
         respond = self.respond
 
@@ -270,10 +270,10 @@ class Bmc(Service[AnySystem]):
             def log_message(self, *_: object) -> None:
                 pass
 
-        server = owner.enter_context(ThreadingHTTPServer((LOOPBACK, 0), Handler))
+        server = owner.enter_context(ThreadingHTTPServer((host, 0), Handler))
         threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
         owner.callback(server.shutdown)
-        self.url = f"http://{LOOPBACK}:{server.server_port}"
+        self.url = f"http://{host}:{server.server_port}"
 
     @property
     def system(self) -> AnySystem:

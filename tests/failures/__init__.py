@@ -1,0 +1,1 @@
+"""Tests how failed deployments are explained and repaired. `run` starts it."""
