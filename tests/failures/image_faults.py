@@ -62,7 +62,7 @@ ROWS = [
     Row("no-partition-table", serves(bytes(MIB) + image(6)), "the image has no partition table"),
     Row("wrong-boot-mode", lambda it: it.set("--property=capabilities=boot_mode:uefi"), "cannot boot in uefi mode"),
     Row("image-larger-than-disk", shrink_disk, "larger than the root disk"),
-    Row("no-disk-matches-hints", deploys_with("root-device", "serial=S4711"), "no disk matches root device hints serial"),
+    Row("unmatched-hint", deploys_with("root-device", "serial=S4711"), "no disk matches root device hints serial"),
     Row("two-equal-disks", lambda it: it.install_disk("twin", 8 * GIB), "several disks match"),
     Row("only-disk-protected", protect_disk, "by properties.skip_block_devices"),
     Row("cache-blocked", block_cache, "the agent cannot get https://"),
