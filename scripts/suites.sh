@@ -67,6 +67,7 @@ suite nova release programs "Nova's Ironic driver" tests/ironic/run-nova
 suite nova-vifs release programs "Nova's Ironic driver with a Neutron port, on Open vSwitch" "tests/networks/run nova"
 suite ansible release programs "the Ansible collection openstack.cloud" tests/ironic/run-ansible
 suite import release programs "import of a site from a real Ironic" tests/ironic/run-import
+suite bmc-requests release programs "the Redfish requests of a deployment, beside a real Ironic" tests/ironic/run-bmc-requests
 suite simulation release nothing "1,000 seeds of the simulation" scripts/simulate
 suite search release nothing "1,000 random command sequences against a model of the machines" "scripts/simulate search"
 suite same-core release nothing "the core against that of 93a28b3b, byte for byte" scripts/compare-core

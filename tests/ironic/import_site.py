@@ -134,9 +134,9 @@ class Api:
 
 
 class Ironic:
-    """Starts one process with Ironic's API and conductor."""
+    """Starts one process with Ironic's API and conductor. `overrides` is appended to its configuration file."""
 
-    def __init__(self, processes: Processes, page_size: int = 4) -> None:
+    def __init__(self, processes: Processes, page_size: int = 4, overrides: str = "") -> None:
         self.home = home = processes.dir / "ironic"
         self.config = home / "ironic.conf"
         self.password = secrets.token_hex(8)
@@ -144,7 +144,7 @@ class Ironic:
         self.api = Api(f"http://127.0.0.1:{port}", (USER, self.password))
         for name in ("state", "lock", "http"):
             (home / name).mkdir(parents=True)
-        self.config.write_text(CONFIG.format(home=home, port=port, page_size=page_size))
+        self.config.write_text(CONFIG.format(home=home, port=port, page_size=page_size) + overrides)
         # Ironic checks the hash at each request, so it has the lowest cost.
         digest = bcrypt.hashpw(self.password.encode(), bcrypt.gensalt(4)).decode()
         (home / "htpasswd").write_text(f"{USER}:{digest}\n")
