@@ -72,6 +72,14 @@ pub struct Process {
     child: Child,
     group: Group,
     is_watched: bool,
+    secrets: Vec<String>,
+}
+
+/// A line of output without these secrets.
+#[must_use]
+pub fn masked(line: &[u8], secrets: &[String]) -> String {
+    let line = String::from_utf8_lossy(line).into_owned();
+    secrets.iter().fold(line, |line, secret| line.replace(secret, "******"))
 }
 
 /// A process group, and those that have left it, that do not outlive this.
@@ -205,7 +213,14 @@ impl Process {
             .spawn()?;
         let pid = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
         let group = Group { id: pid, mark: format!("{MARK}={run}") };
-        Ok(Self { child, group, is_watched })
+        Ok(Self { child, group, is_watched, secrets: Vec::new() })
+    }
+
+    /// The same process, whose standard error is logged and quoted without these secrets.
+    #[must_use]
+    pub fn masking(mut self, secrets: Vec<String>) -> Self {
+        self.secrets = secrets;
+        self
     }
 
     /// The id of the process, and of its group.
@@ -226,6 +241,7 @@ impl Process {
         stop: &CancellationToken,
         mut hear: impl FnMut(&[u8]),
     ) -> Result<(ExitStatus, LastWords), Cut> {
+        let secrets = std::mem::take(&mut self.secrets);
         let group = &self.group;
         let (stdin, stdout, stderr) =
             (self.child.stdin.take(), self.child.stdout.take(), self.child.stderr.take());
@@ -246,8 +262,9 @@ impl Process {
             };
             let print = for_each_line(stdout, &mut hear);
             let complain = for_each_line(stderr, |line| {
-                tracing::info!(line = %String::from_utf8_lossy(line), "program says");
-                last_words.hear(line);
+                let line = masked(line, &secrets);
+                tracing::info!(%line, "program says");
+                last_words.hear(line.as_bytes());
             });
             let end = async {
                 let status = child.wait().await;

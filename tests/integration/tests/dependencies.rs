@@ -173,7 +173,7 @@ fn api_front_ends_depend_only_on_operations() {
 }
 
 /// The conductor's modules. Each may import only those before it.
-const CONDUCTOR_LAYERS: &str = "config retry metrics progress traces cluster images publish http agent network bmc steps reconcile start";
+const CONDUCTOR_LAYERS: &str = "config retry metrics progress traces cluster logs boots images publish http agent network bmc steps reconcile start";
 
 /// The paths in a file that start with `crate`, `super` or `self`, relative to the crate's root.
 fn imports(source: &str, module: &[String]) -> Vec<Vec<String>> {

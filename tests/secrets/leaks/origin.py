@@ -35,7 +35,7 @@ def system_with_two_drives() -> System:
 
 def refusal(login: str, sent: bytes) -> Reply:
     """Returns an error that repeats the request's password and body."""
-    message = f"account {login} may not send {sent.decode()}"
+    message = f"the account with password {login.partition(':')[2]} may not send {sent.decode()}"
     return Reply(400, json.dumps({"error": {"message": message}}).encode(), {"Content-Type": "application/json"})
 
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::model::node::{OfferedStep, STEP_ARGS_BYTES_MAX};
-use bessemer_process::{Cut, Process};
+use bessemer_process::{Cut, Process, masked};
 use bessemer_proto::v1::{PluginReport, PluginTask};
 use serde_json::{Map, Value, json};
 use tokio::process::Command;
@@ -99,8 +99,11 @@ async fn once(
 
     let limit = task.limit.and_then(|limit| limit.try_into().ok()).unwrap_or(LIMIT_DEFAULT);
     let mut result = Map::new();
-    let ended =
-        process.finish(input.line, limit, stop, |line| hear(line, meter, &mut result)).await;
+    let secrets = super::secrets::of_input(&task.input);
+    let process = process.masking(secrets.clone());
+    let ended = process
+        .finish(input.line, limit, stop, |line| hear(line, &secrets, meter, &mut result))
+        .await;
     let (status, last_words) = ended.map_err(|cut| match cut {
         Cut::Stopped => TaskError::Cancelled,
         Cut::TimedOut => failed(format!("was killed after {} s", limit.as_secs())),
@@ -117,14 +120,15 @@ async fn once(
 }
 
 /// One line of a plug-in's standard output: an object with any of `progress`, `message` and `result`.
-fn hear(line: &[u8], meter: &Meter, result: &mut Map<String, Value>) {
+fn hear(line: &[u8], secrets: &[String], meter: &Meter, result: &mut Map<String, Value>) {
     let Ok(Value::Object(said)) = serde_json::from_slice(line) else {
-        tracing::info!(line = %String::from_utf8_lossy(line), "plug-in prints");
+        tracing::info!(line = %masked(line, secrets), "plug-in prints");
         return;
     };
     if let Some(message) = said.get("message").and_then(Value::as_str) {
+        let message = masked(message.as_bytes(), secrets);
         tracing::info!(message, "plug-in reports");
-        meter.set_message(message);
+        meter.set_message(&message);
     }
     if let Some(progress) = said.get("progress") {
         let bytes = |key: &str| progress.get(key).and_then(Value::as_u64);

@@ -20,7 +20,7 @@ use bessemer_domain::model::node::Node;
 use bessemer_hardware::Exchange;
 use bessemer_image::permit::masked;
 use bessemer_proto::v1::AgentLogLine;
-use bessemer_wire::mask::MASK;
+use bessemer_wire::redact;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -36,9 +36,6 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A stuck disk must not keep a failure from being reported.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Masking a shorter secret would make the log unreadable, and reveal the secret by its gaps.
-const SECRET_BYTES_MIN: usize = 4;
 
 /// The work that a log is of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,8 +59,6 @@ impl Work {
 struct Current {
     work: Work,
     key: Key,
-    /// The secret arguments of the plan's steps, which a plug-in may print.
-    secrets: Vec<String>,
 }
 
 #[derive(Debug, Default)]
@@ -131,29 +126,13 @@ impl Logs {
         let now = now_micros();
         let at_micros = now.saturating_sub(u64::try_from(age.as_micros()).unwrap_or(0));
         self.with_current(node, |current, index, position| {
-            let secrets = current.secrets.iter();
-            let text = secrets.fold(text.to_owned(), |text, secret| text.replace(secret, MASK));
-            let text = lines::printable(&masked(&text));
+            let text = lines::printable(&redact::text(&masked(text)));
             let entry = index.0.entry(current.key).or_default();
             let lines = entry.lines.get_or_insert_default();
             lines.push(Line { position, at_micros, source, text });
             entry.bytes = lines.bytes();
             entry.is_unsaved = true;
             entry.written_micros = now;
-        });
-    }
-
-    /// Masks these texts in the later lines of the node's current log.
-    pub(crate) fn hide(&self, node: NodeId, secrets: &[String]) {
-        let lines = secrets.iter().flat_map(|it| it.lines()).map(str::trim);
-        let lines = lines.filter(|it| it.len() >= SECRET_BYTES_MIN);
-        // An agent's log escapes quotes and backslashes in some fields.
-        let forms = lines.flat_map(|it| [it.to_owned(), it.escape_debug().to_string()]);
-        self.with_current(node, |current, _, _| {
-            current.secrets.extend(forms);
-            // The longest first, because one may contain another.
-            current.secrets.sort_by(|a, b| b.len().cmp(&a.len()).then_with(|| a.cmp(b)));
-            current.secrets.dedup();
         });
     }
 
@@ -165,7 +144,7 @@ impl Logs {
         *position = now_micros().max(*position + 1);
         let is_plan = matches!(work, Work::Plan(_));
         let key = Key { node, since: since.as_micros(), is_plan, first: *position };
-        let new = || Current { work, key, secrets: Vec::new() };
+        let new = || Current { work, key };
         let current = current.entry(node).or_insert_with(new);
         if current.work != work {
             *current = new();

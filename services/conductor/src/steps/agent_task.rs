@@ -9,8 +9,7 @@ use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::task_update::Update;
 use bessemer_proto::v1::{DiskPolicy, StartTask, SyncTask, TaskFailed, TaskUpdate};
-use bessemer_wire::mask;
-use serde_json::Value;
+
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, timeout};
 
@@ -159,10 +158,7 @@ async fn send(
     if let Task::EraseDevices(task) = &task {
         check_erase_level(task, session)?;
     }
-    if let Task::Plugin(task) = &task {
-        let input = serde_json::from_str(&task.input).unwrap_or_default();
-        context.logs.hide(job.node, &secrets_in(&input, false));
-    }
+
     let start = StartTask {
         task_id: job.task_id(),
         epoch: job.epoch.0,
@@ -174,20 +170,6 @@ async fn send(
     let policy = async { policy.get_or_try_init(resolve).await.cloned() };
     let checked = CheckedTask::new(start, policy).await?;
     Ok(context.agents.start(job.node, session, checked).await)
-}
-
-/// The texts below the keys that name a secret.
-fn secrets_in(value: &Value, is_secret: bool) -> Vec<String> {
-    match value {
-        Value::Object(fields) => fields
-            .iter()
-            .flat_map(|(key, value)| secrets_in(value, is_secret || mask::is_secret(key)))
-            .collect(),
-        Value::Array(items) => items.iter().flat_map(|it| secrets_in(it, is_secret)).collect(),
-        Value::String(text) if is_secret => vec![text.clone()],
-        Value::Number(number) if is_secret => vec![number.to_string()],
-        Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null => Vec::new(),
-    }
 }
 
 pub(super) fn stages(node: &Node) -> bool {

@@ -38,6 +38,7 @@ const GUIDE_PAGES: &[&str] = &[
     "inspection.md",
     "images.md",
     "deploying.md",
+    "operation-logs.md",
     "fast-deployments.md",
     "deploy-interfaces.md",
     "cleaning.md",
