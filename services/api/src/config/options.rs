@@ -32,6 +32,8 @@ pub struct Options {
     pub no_proxy: Vec<String>,
     /// Raft's timing. Both keys are also site settings.
     pub raft: RaftConfig,
+    /// The site setting of this name: the time that a boot may take without progress.
+    pub boot_seconds: Option<u32>,
     /// The site settings that the file states, even with their default value.
     #[serde(skip)]
     stated: Vec<&'static str>,
@@ -56,7 +58,7 @@ impl Options {
     /// As [`Settings::config`].
     pub fn read(file: &Settings) -> Result<(Config, Self), ConfigError> {
         let (config, options): (Config, Self) =
-            file.split(&["cluster_id", "proxy", "no_proxy", "raft"])?;
+            file.split(&["cluster_id", "proxy", "no_proxy", "raft", "boot_seconds"])?;
         let stated =
             settings::ALL.iter().map(|it| it.key).filter(|key| file.contains(key)).collect();
         Ok((config, Self { stated, ..options }))
@@ -71,6 +73,7 @@ impl Options {
         let mut values = config.site_settings();
         values.retain(|key, value| self.stated.contains(key) || defaults.get(key) != Some(value));
         for (key, value) in [
+            (settings::BOOT_SECONDS.name, self.boot_seconds),
             (settings::HEARTBEAT.name, self.raft.heartbeat_milliseconds),
             (settings::ELECTION_TIMEOUT.name, self.raft.election_timeout_milliseconds),
         ] {
