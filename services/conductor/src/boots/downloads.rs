@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
@@ -10,8 +10,7 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_runtime::contacts::{self, Contact};
 use bessemer_runtime::tls::Peer;
 use futures::TryStreamExt;
-use http::header::{CONTENT_LENGTH, CONTENT_RANGE, RANGE};
-use tokio::time::Instant;
+use http::header::{CONTENT_LENGTH, CONTENT_RANGE};
 
 use super::evidence::Download;
 use super::{Boot, Boots, Evidence};
@@ -61,8 +60,8 @@ pub(crate) async fn observe_downloads(
 ) -> Response {
     let client = request.extensions().get::<Peer>().map(|it| it.address.ip().to_canonical());
     let path = request.uri().path().to_owned();
-    let range = request.headers().get(RANGE).cloned();
-    let response = next.run(request).await;
+
+    let mut response = next.run(request).await;
     let named = match response.extensions().get::<Served>().cloned() {
         Some(Served::Script(node, reason)) => {
             let reason = reason.unwrap_or_default();
@@ -86,19 +85,26 @@ pub(crate) async fn observe_downloads(
     for node in nodes {
         let mut by_node = boots.lock();
         let Some(boot) = by_node.get_mut(&node) else { continue };
-        let is_progress = status.is_success() && boot.note_sign((&path, &range));
-        counted.push((node, is_progress));
+        counted.push(node);
         if let Some(download) = file.download(&mut boot.evidence) {
             download.client = client;
             download.size_bytes = size_of(&response).max(download.size_bytes);
             download.refusal = Some(status.as_u16()).filter(|it| *it >= 400 && *it != 416);
         }
     }
-    if counted.is_empty() || !status.is_success() || file == File::Other {
+    if counted.is_empty() || !status.is_success() {
         return response;
     }
+    let mut offset = start_of(&response);
+    // Without its length, the body would be sent in chunks, which some firmware cannot read.
+    if let Some(length) = response.body().size_hint().exact() {
+        response.headers_mut().entry(CONTENT_LENGTH).or_insert_with(|| length.into());
+    }
     response.map(|body| {
-        let count = move |chunk: &bytes::Bytes| boots.note_bytes(&counted, file, chunk.len());
+        let count = move |chunk: &bytes::Bytes| {
+            boots.note_bytes(&counted, (file, offset), chunk.len() as u64);
+            offset += chunk.len() as u64;
+        };
         Body::from_stream(body.into_data_stream().inspect_ok(count))
     })
 }
@@ -115,14 +121,12 @@ impl Boots {
         self.report(script);
     }
 
-    fn note_bytes(&self, nodes: &[(NodeId, bool)], file: File, bytes: usize) {
+    fn note_bytes(&self, nodes: &[NodeId], (file, offset): (File, u64), bytes: u64) {
         let mut by_node = self.lock();
-        for (node, is_progress) in nodes {
+        for node in nodes {
             let Some(boot) = by_node.get_mut(node) else { continue };
-            file.download(&mut boot.evidence).into_iter().for_each(|it| it.bytes += bytes as u64);
-            if *is_progress {
-                boot.progress_at = Instant::now();
-            }
+            file.download(&mut boot.evidence).into_iter().for_each(|it| it.bytes += bytes);
+            boot.note_sign((file, offset));
         }
     }
 
@@ -152,4 +156,10 @@ fn size_of(response: &Response) -> u64 {
     let header = |name| response.headers().get(name)?.to_str().ok();
     let size = header(CONTENT_RANGE).and_then(|it| it.rsplit('/').next());
     size.or_else(|| header(CONTENT_LENGTH)).and_then(|it| it.parse().ok()).unwrap_or_default()
+}
+
+/// The offset of a response's first byte in its file.
+fn start_of(response: &Response) -> u64 {
+    let range = response.headers().get(CONTENT_RANGE).and_then(|it| it.to_str().ok());
+    range.and_then(|it| it.split([' ', '-']).nth(1)?.parse().ok()).unwrap_or_default()
 }

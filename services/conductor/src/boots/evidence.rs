@@ -65,6 +65,8 @@ pub(crate) struct Evidence {
     pub(crate) status: Option<Result<BootStatus, String>>,
     pub(crate) has_medium: Option<bool>,
     pub(super) iso: Option<Download>,
+    /// Whether the BMC fetched the ISO before the power-on, so that its bytes show no boot.
+    is_iso_copied: bool,
     /// The text is the reason why the script makes the machine wait, if it does.
     pub(super) script: Option<Contact>,
     pub(super) is_script_of_another_conductor: bool,
@@ -98,6 +100,10 @@ impl Evidence {
 
     pub(crate) fn new(route: Route, bmc_address: Option<IpAddr>) -> Self {
         Self { route, bmc_address, ..Self::default() }
+    }
+
+    pub(crate) fn note_power_on(&mut self) {
+        self.is_iso_copied = self.iso.as_ref().is_some_and(Download::is_enough_to_boot);
     }
 
     pub(crate) const fn has_script(&self) -> bool {
@@ -136,8 +142,13 @@ impl Evidence {
         seen.join(", ")
     }
 
+    /// The likely cause and the observations. `doctor` finds the cause by this form.
+    pub(crate) fn explanation(&self) -> String {
+        format!("likely cause: {}. Seen: {}", self.cause(), self.summary())
+    }
+
     /// The likely cause, with what to check. The latest stage that has evidence decides.
-    pub(crate) fn cause(&self) -> String {
+    fn cause(&self) -> String {
         if let Some(conflict) = &self.conflict {
             return format!("the agent runs, but its lookup is refused: {conflict}");
         }
@@ -193,7 +204,7 @@ impl Evidence {
             ));
         }
         let has_booted_iso = self.iso.as_ref().is_some_and(Download::is_enough_to_boot);
-        if self.has_medium == Some(false) && !has_booted_iso {
+        if self.has_medium == Some(false) && (!has_booted_iso || self.is_iso_copied) {
             let text = "the BMC has dropped the ISO; check its event log, and whether another tool \
                         uses its virtual media";
             return Some(text.to_owned());
@@ -228,6 +239,10 @@ impl Evidence {
         let is_delivered = self.iso.iter().chain(&self.ramdisk).any(Download::is_enough_to_boot);
         match (&self.refusal, &self.route) {
             (Some(refusal), _) => self.cause_of_refusal(refusal),
+            _ if self.is_iso_copied => format!(
+                "the BMC copied the ISO before the start, and the machine did not boot it or has no \
+                 network; check its boot order and boot mode. Otherwise {NO_NETWORK}"
+            ),
             _ if is_delivered => {
                 format!("the ramdisk was loaded, but nothing has called from it; {NO_NETWORK}")
             }

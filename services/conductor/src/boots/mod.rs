@@ -32,6 +32,8 @@ pub(crate) struct Boot {
     pub(crate) evidence: Evidence,
     pub(crate) started_at: Instant,
     pub(crate) progress_at: Instant,
+    /// The latest stage that the BMC has shown.
+    pub(crate) stage: Option<String>,
     /// The number of times that each sign was seen, by its hash.
     signs: HashMap<u64, u8>,
 }
@@ -39,22 +41,20 @@ pub(crate) struct Boot {
 impl Boot {
     fn new(evidence: Evidence) -> Self {
         let now = Instant::now();
-        Self { evidence, started_at: now, progress_at: now, signs: HashMap::new() }
+        Self { evidence, started_at: now, progress_at: now, stage: None, signs: HashMap::new() }
     }
 
-    /// Notes a stage or a request. Returns whether it counts as progress.
-    pub(crate) fn note_sign(&mut self, sign: impl Hash) -> bool {
+    /// Notes a stage, or a piece of a file. It counts as progress unless it has often been seen.
+    pub(crate) fn note_sign(&mut self, sign: impl Hash) {
         if self.signs.len() >= SIGNS_MAX {
-            return false;
+            return;
         }
         let hash = self.signs.hasher().hash_one(sign);
         let count = self.signs.entry(hash).or_default();
         *count = count.saturating_add(1);
-        let is_progress = *count <= REPEATS_MAX;
-        if is_progress {
+        if *count <= REPEATS_MAX {
             self.progress_at = Instant::now();
         }
-        is_progress
     }
 }
 

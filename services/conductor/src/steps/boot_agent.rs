@@ -61,7 +61,12 @@ pub(super) async fn booted(context: &Context, job: &Job) -> Result<Session, Fail
 
 /// The session of the agent that the machine is booting; `None` if that boot stalls.
 pub(super) async fn booting(context: &Context, job: &Job) -> Result<Option<Session>, Failure> {
-    Ok(Box::pin(boot_wait::watch(context, job, context.agents.connected(job.node))).await?.ok())
+    let arrived =
+        Box::pin(boot_wait::watch(context, job, context.agents.connected(job.node))).await?;
+    if let Err(evidence) = &arrived {
+        job.note_trouble(format!("no agent called back in time; {}", evidence.explanation()));
+    }
+    Ok(arrived.ok())
 }
 
 /// Boots the agent or the installer. Returns true if a predecessor had done so already.
@@ -125,6 +130,7 @@ async fn power_cycle(context: &Context, job: &Job) -> Result<(), Failure> {
             Some(iso) => bmc.set_boot_iso(iso, None, is_persistent).await?,
             None => bmc.set_boot_device(device).await?,
         }
+        context.boots.with(job.node, |boot| boot.evidence.note_power_on());
         checkpoint::start(context, job, &bmc).await
     })
     .await

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bessemer_domain::Reason;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::model::site::settings;
+use bessemer_hardware::HardwareError;
 use bessemer_runtime::chain;
 use tokio::time::{Instant, sleep};
 
@@ -114,15 +115,14 @@ where
             Err(evidence) => evidence,
         };
         let seconds = time.after(failures).as_secs();
-        let cause = evidence.cause();
-        let seen = evidence.summary();
+        let explanation = evidence.explanation();
         if failures > 0 && (!time.is_of_conductor || started_at.elapsed() >= RETRY_PERIOD) {
             let message = format!(
-                "gave up on {} after {} s while waiting for {}; likely cause: {cause}. Seen: \
-                 {seen}; {} boots, the last for {seconds} s without progress. If the machine is \
+                "gave up on {} after {} s while waiting for {}; {explanation}; \
+                 {} boots, the last for {seconds} s without progress. If the machine is \
                  only slow, raise {} (now {})",
                 job.step,
-                started_at.elapsed().as_secs(),
+                job.deadline.elapsed().as_secs(),
                 job.step.waits_for(),
                 failures + 1,
                 time.setting,
@@ -132,7 +132,7 @@ where
         }
         job.note_trouble(format!(
             "{awaited} within {seconds} s of power on or of the last progress; power-cycling the \
-             machine; likely cause: {cause}. Seen: {seen}. If the machine is only slow, raise {}",
+             machine; {explanation}. If the machine is only slow, raise {}",
             time.setting
         ));
     }
@@ -173,7 +173,7 @@ pub(super) async fn watch<T>(
     };
     job.failed_boots.store(failures + 1, Ordering::Relaxed);
     let note = format!("boot {} did not finish: {}", failures + 1, evidence.summary());
-    job.explain_timeout(format!("{}. Seen: {}", evidence.cause(), evidence.summary()));
+    job.explain_timeout(evidence.explanation());
     read_back::note(context, job, note).await?;
     Ok(Err(Box::new(evidence)))
 }
@@ -200,13 +200,15 @@ async fn until_stalled(context: &Context, job: &Job, limit: Duration) -> Result<
     let interval = (limit / 5).clamp(Duration::from_secs(1), POLL_INTERVAL_MAX);
     let idle = || context.boots.with(job.node, |boot| boot.progress_at.elapsed());
     let mut logged = String::new();
-    while idle() < limit {
-        let left = limit.saturating_sub(idle());
+    let mut is_unreadable = false;
+    // A BMC that restarts cannot show the progress that the machine makes meanwhile.
+    while idle() < limit || (is_unreadable && idle() < limit + MARGIN) {
+        let left = limit.checked_sub(idle()).unwrap_or(interval);
         if needs_time(&node_of(context, job)?, BootTime::of(context, job)?) {
             deadline::allow(context, job, left + MARGIN).await;
         }
         sleep(interval.min(left)).await;
-        read_machine(context, job, idle() >= limit).await?;
+        is_unreadable = read_machine(context, job, idle() >= limit).await?;
         let summary = evidence(context, job).summary();
         if summary != logged {
             job.log(&format!("booting: {summary}"));
@@ -216,19 +218,22 @@ async fn until_stalled(context: &Context, job: &Job, limit: Duration) -> Result<
     Ok(())
 }
 
-async fn read_machine(context: &Context, job: &Job, is_last: bool) -> Result<(), Failure> {
+/// Returns whether the BMC has failed in a way that may pass.
+async fn read_machine(context: &Context, job: &Job, is_last: bool) -> Result<bool, Failure> {
     let node = node_of(context, job)?;
     let bmc = bmc(context, job)?;
     let uses_medium = is_last && node.spec.boot_interface().is_virtual_media();
     let has_medium = if uses_medium { bmc.has_medium().await.ok().flatten() } else { None };
     let contacts = context.boots.contacts(job.node).await;
-    let status = bmc.boot_status().await.map_err(|error| chain(&error));
+    let status = bmc.boot_status().await;
+    let is_unreadable = status.as_ref().is_err_and(HardwareError::is_retryable);
+    let status = status.map_err(|error| chain(&error));
     let is_shared = !node.spec.owner.is_empty() || !node.spec.lessee.is_empty();
     context.boots.with(job.node, |boot| {
-        let before = boot.evidence.status.as_ref().and_then(|it| it.as_ref().ok());
-        let stage = status.as_ref().ok().and_then(|it| it.stage.as_ref());
-        if stage.is_some() && stage != before.and_then(|it| it.stage.as_ref()) {
-            boot.note_sign(stage);
+        let stage = status.as_ref().ok().and_then(|it| it.stage.clone());
+        if stage.is_some() && stage != boot.stage {
+            boot.note_sign(&stage);
+            boot.stage = stage;
         }
         let had_script = boot.evidence.has_script();
         boot.evidence.add_contacts(contacts, is_shared);
@@ -238,5 +243,5 @@ async fn read_machine(context: &Context, job: &Job, is_last: bool) -> Result<(),
         boot.evidence.status = Some(status);
         boot.evidence.has_medium = has_medium;
     });
-    Ok(())
+    Ok(is_unreadable)
 }

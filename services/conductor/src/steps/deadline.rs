@@ -20,6 +20,7 @@ const EXTENSION_MIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 struct Times {
+    started_at: Option<Instant>,
     until: Option<Instant>,
     extension: Duration,
     /// The time that the BMC took for successful requests.
@@ -32,6 +33,11 @@ pub(super) struct Deadline(Mutex<Times>);
 impl Deadline {
     pub(super) fn note_bmc_time(&self, elapsed: Duration) {
         self.lock().bmc_time += elapsed;
+    }
+
+    /// The time that this conductor has spent on the step.
+    pub(super) fn elapsed(&self) -> Duration {
+        self.lock().started_at.map(|at| at.elapsed()).unwrap_or_default()
     }
 
     pub(super) fn left(&self) -> Duration {
@@ -61,7 +67,9 @@ pub(super) async fn within<T>(
     left: Duration,
     work: impl Future<Output = T>,
 ) -> Option<T> {
-    *job.deadline.lock() = Times { until: Some(Instant::now() + left), ..Times::default() };
+    let now = Instant::now();
+    *job.deadline.lock() =
+        Times { started_at: Some(now), until: Some(now + left), ..Times::default() };
     let mut work = pin!(work);
     let mut granted = Duration::ZERO;
     loop {
