@@ -331,8 +331,9 @@ pub trait Bmc: Debug + Send + Sync {
         Box::pin(std::future::ready(Ok(None)))
     }
 
-    /// Whether the BMC has reported the latest update through this object as successful.
-    fn has_confirmed_update(&self) -> bool {
+    /// Whether the BMC has reported an update or a task as successful since the previous call. One
+    /// that has only disappeared was not.
+    fn take_task_success(&self) -> bool {
         false
     }
 

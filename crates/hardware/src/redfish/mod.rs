@@ -322,8 +322,8 @@ impl Bmc for Machine {
         self.holds_medium().boxed()
     }
 
-    fn has_confirmed_update(&self) -> bool {
-        self.service.has_completed_task.load(std::sync::atomic::Ordering::Relaxed)
+    fn take_task_success(&self) -> bool {
+        self.service.has_completed_task.swap(false, std::sync::atomic::Ordering::Relaxed)
     }
 
     fn enter(&mut self, scope: crate::Scope) {

@@ -391,8 +391,8 @@ impl Bmc<'_> {
         Ok(self.machine.upload_firmware(component, file, &|| permit.entitled()).await?)
     }
 
-    pub(crate) fn has_confirmed_update(&self) -> bool {
-        self.machine.has_confirmed_update()
+    pub(crate) fn take_task_success(&self) -> bool {
+        self.machine.take_task_success()
     }
 
     pub(crate) async fn firmware_version(

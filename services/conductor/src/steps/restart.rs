@@ -8,12 +8,12 @@ use super::{boot_agent, boot_wait, universal};
 use crate::bmc::gate::Bmc;
 
 /// Restarts the machine, and waits for the staged tasks and for the agent if one is to run. The power is not cut again while the
-/// firmware may be writing itself.
+/// firmware may be writing itself. Returns for each task whether the BMC reports its success.
 pub(super) async fn and_wait(
     context: &Context,
     job: &Job,
     staged: &[StagedTask],
-) -> Result<(), Failure> {
+) -> Result<Vec<bool>, Failure> {
     let expects_agent = node_of(context, job)?.expects_agent();
     boot_wait::allow_boot(context, job, job.step.limit()).await?;
     if expects_agent {
@@ -22,8 +22,10 @@ pub(super) async fn and_wait(
         universal::reboot(context, job).await?;
     }
     let bmc = bmc(context, job)?;
+    let mut successes = Vec::new();
     for task in staged {
         job.persist(async || bmc.wait_for(task).await).await?;
+        successes.push(bmc.take_task_success());
     }
     // The next statement may restart the machine again.
     if expects_agent && !staged.is_empty() {
@@ -43,7 +45,7 @@ pub(super) async fn and_wait(
             }
         }
     }
-    Ok(())
+    Ok(successes)
 }
 
 /// Waits while the BMC writes any firmware, also that of a predecessor or of another tool.

@@ -65,22 +65,28 @@ pub(super) async fn run(
         let name = format!("image_{}", target.index);
         let send = async {
             let task = job.persist(attempt).await?;
-            // A staged task that fails ends the step before the versions are compared.
-            if task.is_some() || bmc.has_confirmed_update() {
+            if bmc.take_task_success() && task.is_none() {
                 checkpoint::mark(context, job, &confirmation(target)).await?;
             }
             Ok(task)
         };
-        staged.extend(checkpoint::staged(context, job, &name, send).await?);
+        let tasks = checkpoint::staged(context, job, &name, send).await?;
+        staged.extend(tasks.into_iter().map(|task| (target, task)));
         tracing::info!(node.id = %job.node, image = masked(&target.image.to_string()), "firmware sent");
         sleep(Duration::from_secs(target.image.wait.into())).await;
         wait_until_idle(job, &bmc).await?;
     }
-    restart::and_wait(context, job, &staged).await?;
+    let (owners, tasks): (Vec<_>, Vec<_>) = staged.into_iter().unzip();
+    let successes = restart::and_wait(context, job, &tasks).await?;
+    let succeeded = owners.into_iter().zip(successes).filter(|it| it.1);
+    let succeeded: Vec<_> = succeeded.map(|(target, _)| target.index).collect();
     wait_until_idle(job, &bmc).await?;
     for target in &targets {
         if last_image(images, target.image) == target.index {
-            verify(context, job, &bmc, target, &inventory, targets.len() == 1).await?;
+            let is_confirmed = succeeded.contains(&target.index)
+                || checkpoint::find(context, job, &confirmation(target)).is_some();
+            verify(context, job, &bmc, target, &inventory, targets.len() == 1, is_confirmed)
+                .await?;
         }
     }
     // Two names can mean one component, so an image may have changed one that was skipped.
@@ -171,6 +177,7 @@ async fn verify(
     target: &Target<'_>,
     inventory: &[String],
     is_only_image: bool,
+    is_confirmed: bool,
 ) -> Result<(), Failure> {
     let Target { image, expected, before, .. } = target;
     let name = image.component.as_str();
@@ -206,8 +213,7 @@ async fn verify(
     } else {
         let applied = read_back::until_applied(context, job, || async { Ok(read().await?.err()) });
         // The image may be the installed one. Metal3 cannot give a version, and repeats a failure.
-        let may_be_same = expected.version.is_none()
-            && checkpoint::find(context, job, &confirmation(target)).is_some();
+        let may_be_same = expected.version.is_none() && is_confirmed;
         match applied.await {
             Err(failure) if may_be_same && failure.reason == Reason::NotApplied.as_str() => {
                 "version unchanged, although the BMC reports success"
