@@ -316,8 +316,9 @@ pub trait Bmc: Debug + Send + Sync {
         self.power_off(entitled)
     }
 
-    /// Empties the virtual drives after a boot from them. The boot device stays as it is.
-    fn eject_media<'a>(&'a self, _entitled: Entitled<'a>) -> Outcome<'a, ()> {
+    /// Ejects the deploy ISO, and any medium whose URL contains `mark` or is not shown. The boot
+    /// device stays as it is.
+    fn eject_media<'a>(&'a self, _mark: &'a str, _entitled: Entitled<'a>) -> Outcome<'a, ()> {
         Box::pin(std::future::ready(Ok(())))
     }
 

@@ -166,7 +166,11 @@ impl Answer {
         let words = self.words();
         // A gap in a standard phrase about the login would reveal the password.
         let is_withheld = self.status == StatusCode::UNAUTHORIZED && words.contains(MASK);
-        if words.is_empty() || is_withheld { String::new() } else { format!(": {words}") }
+        if ["", "{}"].contains(&words.as_str()) || is_withheld {
+            String::new()
+        } else {
+            format!(": {words}")
+        }
     }
 
     /// The BMC's words: the extended messages (DSP0266 8.6) if there are any, else what else it sent.

@@ -1,5 +1,7 @@
 //! Choosing virtual drives, and preparing a boot from them or from something else.
 
+use tokio::time::Instant;
+
 use super::boot::{self, Source};
 use super::drive::{Drive, Insertion, MEDIUM_TIMEOUT, Medium};
 use super::resource::Resource;
@@ -32,13 +34,22 @@ impl Machine {
         let paths = self.service.memory.lock().layout.of(system).drives.clone();
         if self.service.scope.is_some() && !paths.is_empty() {
             let found = self.service.each(&paths).await?;
-            if found.len() == paths.len() {
-                return Ok(found.into_iter().map(Drive).collect());
+            let found: Vec<_> = found.into_iter().map(Drive).collect();
+            if found.len() == paths.len() && found.iter().any(|it| it.takes(Medium::Cd)) {
+                return Ok(found);
             }
         }
         let drives = self.find_drives(system).await?;
         let paths = drives.iter().map(|drive| drive.0.path.clone()).collect();
-        self.service.memory.lock().layout.of(system).drives = paths;
+        let mut memory = self.service.memory.lock();
+        memory.layout.of(system).drives = paths;
+        let name = format!("the drives of {}", system.path);
+        if !drives.is_empty() {
+            memory.history.note_served(&name, true);
+        } else if memory.history.note_missing(&name, Instant::now()) {
+            let text = "no virtual drive; the BMC had one before, and may be restarting";
+            return Err(system.request.failed(text, true));
+        }
         Ok(drives)
     }
 
@@ -224,7 +235,7 @@ impl Machine {
                 self.attach(&system, profile, url, config_drive, entitled).await?
             }
             Next::Device(_) | Next::InstalledSystem => {
-                self.detach(&system, profile, entitled).await?
+                self.detach(&system, profile, &self.drives(&system).await?, entitled).await?
             }
         }
         // A medium may have changed the system's ETag, and the boot sources that it allows.
@@ -313,20 +324,40 @@ impl Machine {
         self.insert(sticks, profile, image, entitled).await?.map(drop).ok_or_else(missing)
     }
 
-    pub(super) async fn detach(
+    /// See [`crate::Bmc::eject_media`].
+    pub(super) async fn eject_after_boot(
+        &self,
+        mark: &str,
+        entitled: Entitled<'_>,
+    ) -> Result<(), HardwareError> {
+        let system = self.system().await?;
+        let deploy_iso =
+            self.deploy_iso.as_deref().and_then(|url| url.split('?').next()?.rsplit('/').next());
+        let is_ours = |drive: &Drive| {
+            let image = drive.0.label("/Image");
+            image.is_empty()
+                || image.contains(mark)
+                || deploy_iso.is_some_and(|it| image.contains(it))
+        };
+        let mut drives = self.drives(&system).await?;
+        drives.retain(is_ours);
+        self.detach(&system, self.profile(&system).await?, &drives, entitled).await
+    }
+
+    async fn detach(
         &self,
         system: &Resource,
         profile: &Profile,
+        drives: &[Drive],
         entitled: Entitled<'_>,
     ) -> Result<(), HardwareError> {
-        let drives = self.drives(system).await?;
         // Before the ejection, because the medium is the only sign that the setting may be in place.
         if profile.boots_cd_by_dell_import
             && drives.iter().any(|drive| drive.is_inserted().unwrap_or_default())
         {
             dell::boot_normally(&self.service, system, entitled).await?;
         }
-        self.eject(&drives, entitled).await
+        self.eject(drives, entitled).await
     }
 }
 

@@ -306,12 +306,8 @@ impl Bmc for Machine {
         async move { power::force_off(&self.service, self.system().await?, entitled).await }.boxed()
     }
 
-    fn eject_media<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
-        async move {
-            let system = self.system().await?;
-            self.detach(&system, self.profile(&system).await?, entitled).await
-        }
-        .boxed()
+    fn eject_media<'a>(&'a self, mark: &'a str, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+        self.eject_after_boot(mark, entitled).boxed()
     }
 
     fn boot_status(&self) -> Outcome<'_, crate::BootStatus> {

@@ -127,7 +127,12 @@ impl Bmc<'_> {
         if !has_confirmed && !self.is_starting {
             return self.permit().await;
         }
-        self.permit_for(Unidentified::AcceptedIfOff).await
+        match self.permit_for(Unidentified::AcceptedIfOff).await {
+            Err(BmcError::Unidentified(message)) if has_confirmed => {
+                Err(BmcError::IdentityLost(message))
+            }
+            permit => permit,
+        }
     }
 
     async fn permit_for(&self, unidentified: Unidentified) -> Result<Permit<'_>, BmcError> {
@@ -301,7 +306,8 @@ impl Bmc<'_> {
 
     pub(super) async fn eject_media(&self) -> Result<(), BmcError> {
         let permit = self.permit_for(Unidentified::AcceptedIfOff).await?;
-        Ok(self.machine.eject_media(&|| permit.entitled()).await?)
+        // The URLs that conductors serve for a node contain its id.
+        Ok(self.machine.eject_media(&self.node.to_string(), &|| permit.entitled()).await?)
     }
 
     /// The time that one request may take. Every limit around requests follows it.

@@ -26,6 +26,9 @@ pub(crate) enum BmcError {
     /// The BMC reports none of the recorded values.
     #[error("{0}")]
     Unidentified(String),
+    /// As `Unidentified`, after the plan has confirmed the machine. A BMC that restarts does so.
+    #[error("{0}")]
+    IdentityLost(String),
     /// Another node holds the machine.
     #[error("{0}")]
     Duplicate(String),

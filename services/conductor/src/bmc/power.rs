@@ -167,16 +167,14 @@ async fn change_power(
     let logs = control.logs.clone();
     let scope = Scope::default().observed_by(move |exchange| logs.append_exchange(node, exchange));
     let bmc = control.gate.bmc(node, epoch)?.within(scope);
-    let (may_hold_iso, may_run_agent) = control.gate.cluster.replica.look(|state| {
+    let (may_hold_iso, may_run) = control.gate.cluster.replica.look(|state| {
         let Some(node) = state.node(node) else { return (false, false) };
-        let may_hold_iso = stop::may_hold_deploy_iso(state, node);
-        let is_left_on = may_hold_iso && node.power.state == Some(PowerState::On);
-        (may_hold_iso, is_left_on || node.agent.is_some())
+        (stop::may_hold_deploy_iso(state, node), stop::may_run(node))
     });
     match target {
         PowerTarget::On => {}
         PowerTarget::Off | PowerTarget::Reboot => {
-            stop::power_off(&bmc, &*control.agents, node, may_run_agent).await?;
+            stop::power_off(&bmc, &*control.agents, node, may_run).await?;
         }
         PowerTarget::SoftOff | PowerTarget::SoftReboot => {
             bmc.shut_down().await?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bessemer_domain::State;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{Node, Plan, ProvisionState};
+use bessemer_domain::model::node::{Node, Plan, PowerState, ProvisionState};
 use bessemer_runtime::chain;
 use tokio::time::Instant;
 
@@ -16,15 +16,15 @@ use crate::retry;
 /// Long enough for a BMC to restart. The machine is off, so no more is at stake than the medium.
 const EJECT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Powers the machine off, and ends its agent's session. With `may_run_agent`, the request is sent
+/// Powers the machine off, and ends its agent's session. With `may_run`, the request is sent
 /// whatever the BMC reports. Fails while the agent still answers.
 pub(crate) async fn power_off(
     bmc: &Bmc<'_>,
     agents: &dyn Agents,
     node: NodeId,
-    may_run_agent: bool,
+    may_run: bool,
 ) -> Result<(), BmcError> {
-    if may_run_agent {
+    if may_run {
         bmc.force_off().await?;
     } else {
         bmc.power_off().await?;
@@ -37,6 +37,12 @@ pub(crate) async fn power_off(
     Ok(())
 }
 
+/// Whether the record contradicts a BMC that reports the machine as off. Some do so for a while
+/// after their own restart.
+pub(crate) fn may_run(node: &Node) -> bool {
+    node.agent.is_some() || node.power.state == Some(PowerState::On)
+}
+
 /// Whether a virtual drive may hold the deploy ISO, and holds nothing that is in use.
 pub(crate) fn may_hold_deploy_iso(state: &State, node: &Node) -> bool {
     node.plan.as_ref().is_some_and(Plan::uses_agent)
@@ -45,7 +51,7 @@ pub(crate) fn may_hold_deploy_iso(state: &State, node: &Node) -> bool {
         && !state.is_system_untouched(node.id)
 }
 
-/// Empties the virtual drives of a node that boots from them. The error is for a warning.
+/// Ejects the deploy ISO of a node that boots from virtual media. The error is for a warning.
 pub(crate) async fn eject(bmc: &Bmc<'_>) -> Result<(), String> {
     if !bmc.node().is_some_and(|node| node.spec.boot_interface().is_virtual_media()) {
         return Ok(());

@@ -28,6 +28,9 @@ impl From<BmcError> for Trouble {
         match error {
             BmcError::Hardware(error) => error.into(),
             BmcError::Flashing(_) | BmcError::StillRunning => Self::Passing(error.to_string()),
+            BmcError::IdentityLost(message) => {
+                Self::Brief(Failure::new(Reason::MachineChanged, message))
+            }
             BmcError::WrongNetwork(message) => Failure::new(Reason::NetworkFailed, message).into(),
             BmcError::Duplicate(message) => Failure::new(Reason::BmcShared, message).into(),
             BmcError::MachineChanged(message) | BmcError::Unidentified(message) => {
@@ -47,8 +50,8 @@ pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult
 /// Powers the machine off, unless it has `disable_power_off`, and ends its agent's session.
 pub(super) async fn stop_machine(context: &Context, job: &Job) -> Result<(), Failure> {
     let bmc = bmc(context, job)?;
-    let has_agent = node_of(context, job)?.agent.is_some();
-    job.persist(|| Box::pin(stop::power_off(&bmc, &*context.agents, job.node, has_agent))).await
+    let may_run = stop::may_run(&node_of(context, job)?);
+    job.persist(|| Box::pin(stop::power_off(&bmc, &*context.agents, job.node, may_run))).await
 }
 
 /// Ejects the medium of a machine that was stopped. A failure becomes a note of the step.

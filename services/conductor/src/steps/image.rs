@@ -201,7 +201,7 @@ async fn keep_supplied(
                 task.send_if_modified(|task| has_moved(task, found));
             }
             Err(Trouble::Passing(message)) => job.note_trouble(message),
-            Err(Trouble::Final(failure)) => {
+            Err(Trouble::Final(failure) | Trouble::Brief(failure)) => {
                 if hopeless_since.get_or_insert_with(Instant::now).elapsed() > HOPELESS_LIMIT {
                     return failure;
                 }

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use bessemer_domain::model::ids::{NodeId, PlanId};
 use bessemer_domain::model::node::Step;
@@ -10,6 +11,7 @@ use bessemer_domain::{Invalid, Reason};
 use bessemer_hardware::Scope;
 use bessemer_image::permit::masked;
 use bessemer_runtime::trace::Trace;
+use tokio::time::Instant;
 
 use super::context::Context;
 use super::deadline::Deadline;
@@ -17,6 +19,9 @@ use crate::cluster::epoch::Epoch;
 use crate::logs::{Logs, Source};
 use crate::progress::ProgressBoard;
 use crate::retry;
+
+/// The time that a BMC needs after its restart to learn about its machine.
+const BRIEF_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A step of a node's plan, to be done under a claim.
 #[derive(Clone)]
@@ -175,6 +180,7 @@ impl Job {
     {
         let mut backoff = retry::backoff();
         let mut has_failed = false;
+        let mut brief_since = None;
         loop {
             match attempt().await.map_err(Into::into) {
                 Ok(done) => {
@@ -185,6 +191,12 @@ impl Job {
                 }
                 Err(Trouble::Final(failure)) => return Err(failure),
                 Err(Trouble::Passing(message)) => self.note_trouble(message),
+                Err(Trouble::Brief(failure)) => {
+                    if brief_since.get_or_insert_with(Instant::now).elapsed() >= BRIEF_TIMEOUT {
+                        return Err(failure);
+                    }
+                    self.note_trouble(failure.message);
+                }
             }
             has_failed = true;
             backoff.wait().await;
@@ -197,6 +209,8 @@ impl Job {
 pub(super) enum Trouble {
     /// May go away by itself.
     Passing(String),
+    /// Goes away within [`BRIEF_TIMEOUT`], or never.
+    Brief(Failure),
     /// Will not.
     Final(Failure),
 }
@@ -204,7 +218,9 @@ pub(super) enum Trouble {
 impl Trouble {
     pub(super) fn into_message(self) -> String {
         match self {
-            Self::Passing(message) | Self::Final(Failure { message, .. }) => message,
+            Self::Passing(message)
+            | Self::Brief(Failure { message, .. })
+            | Self::Final(Failure { message, .. }) => message,
         }
     }
 }
