@@ -6,7 +6,7 @@ use bessemer_proto::v1::{Node, NodeStatus};
 
 use super::examine::{examples, label};
 
-const CAUSE_CHARS_MAX: usize = 300;
+const CAUSE_CHARS_MAX: usize = 400;
 
 /// A finding's message and advice for each cause, the most frequent first.
 pub(super) fn by_cause(nodes: &[Node]) -> Vec<(String, String)> {
@@ -37,7 +37,7 @@ pub(super) fn by_cause(nodes: &[Node]) -> Vec<(String, String)> {
 fn problem(status: &NodeStatus) -> Option<(String, &str)> {
     if status.failed {
         let what = match (status.failure_reason.as_str(), status.fault.as_str()) {
-            ("", "") => format!("failed in `{}`", status.provision_state),
+            ("", "") => format!("in `{}` with an error", status.provision_state),
             ("", fault) => format!("with fault `{fault}`"),
             (reason, _) => format!("failed with {reason}"),
         };
@@ -69,8 +69,10 @@ fn shortened(cause: &str) -> String {
     if cause.len() <= CAUSE_CHARS_MAX {
         return cause.to_owned();
     }
-    let head = &cause[..cause.floor_char_boundary(CAUSE_CHARS_MAX / 2)];
-    format!("{head} … {}", &cause[cause.ceil_char_boundary(cause.len() - CAUSE_CHARS_MAX / 2)..])
+    let head = &cause[..cause.floor_char_boundary(CAUSE_CHARS_MAX / 4)];
+    let tail = &cause[cause.ceil_char_boundary(cause.len() - CAUSE_CHARS_MAX * 3 / 4)..];
+    let head = head.rsplit_once(' ').map_or(head, |it| it.0);
+    format!("{head} … {}", tail.split_once(' ').map_or(tail, |it| it.1))
 }
 
 #[cfg(test)]
