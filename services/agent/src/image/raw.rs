@@ -125,6 +125,8 @@ pub(super) struct Download {
     validator: Option<HeaderValue>,
     body: Option<Body>,
     received_bytes: u64,
+    /// The furthest that any attempt has come. Bytes that arrive again are no progress.
+    received_bytes_max: u64,
     /// What was looked at beforehand and is still to be passed on.
     peeked: Bytes,
 }
@@ -145,8 +147,15 @@ impl Download {
                         let validator = body.validator();
                         let body = Some(body);
                         let (received_bytes, peeked) = (0, Bytes::new());
-                        let download =
-                            Self { sources, image_bytes, validator, body, received_bytes, peeked };
+                        let download = Self {
+                            sources,
+                            image_bytes,
+                            validator,
+                            body,
+                            received_bytes,
+                            received_bytes_max: 0,
+                            peeked,
+                        };
                         return Ok((download, image_bytes));
                     }
                     None => Trouble::Refused {
@@ -194,7 +203,10 @@ impl Download {
                 Some(body) => match body.next_part(limit_bytes).await {
                     Ok(bytes) => {
                         self.received_bytes += bytes.len() as u64;
-                        self.sources.progressed();
+                        if self.received_bytes > self.received_bytes_max {
+                            self.received_bytes_max = self.received_bytes;
+                            self.sources.progressed();
+                        }
                         return Ok(Received::Bytes(bytes));
                     }
                     Err(cut) => {
