@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::operation::{Operation, OperationKind};
+use bessemer_domain::model::operation::{Ending, Operation, OperationKind};
 use bessemer_domain::{Invalid, State, Timestamp};
 use bessemer_proto::{message, v1};
 use bessemer_wire::{Failure, time};
@@ -63,7 +63,10 @@ impl Api {
         if named.is_none() && cursor.during.is_none() {
             let answers = self.read_logs(&state, &read, &cursor).await;
             let latest = answers.into_iter().filter_map(|(_, answer)| answer.ok()?.latest);
-            cursor.during = latest.map(|it| time::from_proto(&it)).max();
+            // The conductor that has the log of a failure may be offline.
+            let failures = state.operations().of(node).filter(|it| has_steps(it) && has_failed(it));
+            let failures = failures.map(|it| it.started_at);
+            cursor.during = latest.map(|it| time::from_proto(&it)).chain(failures).max();
         }
         let operation = named.or_else(|| operation_at(&state, node, cursor.during?));
         let since = operation.map(|it| it.started_at).or(cursor.during);
@@ -84,8 +87,11 @@ impl Api {
                 Err(failure) => logs.missing.push(format!("{conductor}: {failure}")),
             }
         }
-        let offline =
-            state.conductors().filter(|it| !it.online && since.is_some_and(|at| it.since >= at));
+        let group = state.node(node).map(|it| &it.spec.conductor_group);
+        let offline = state.conductors().filter(|it| {
+            let is_of_group = group.is_none_or(|group| *group == it.registration.conductor_group);
+            !it.online && is_of_group && since.is_none_or(|at| it.since >= at)
+        });
         logs.missing.extend(offline.map(|it| format!("{}: it is offline", it.id)));
         logs.lines.sort_by_key(|line| line.at.as_ref().map(time::from_proto));
         keep_latest(&mut logs.lines);
@@ -139,11 +145,15 @@ fn operation_at(state: &State, node: NodeId, at: Timestamp) -> Option<&Operation
     let operations = state.operations().of(node);
     let running = operations
         .filter(|it| it.started_at <= at && it.end.as_ref().is_none_or(|end| at <= end.at));
-    running.max_by_key(|it| {
-        let has_steps =
-            !matches!(it.order.kind, OperationKind::Power { .. } | OperationKind::Management(_));
-        (has_steps, it.revision)
-    })
+    running.max_by_key(|it| (has_steps(it), it.revision))
+}
+
+const fn has_steps(operation: &Operation) -> bool {
+    !matches!(operation.order.kind, OperationKind::Power { .. } | OperationKind::Management(_))
+}
+
+fn has_failed(operation: &Operation) -> bool {
+    operation.end.as_ref().is_some_and(|end| end.result.state == Ending::Failed)
 }
 
 /// An operation that has failed is followed by a power-off, whose requests are part of its log.
