@@ -18,18 +18,20 @@ pub const TLS: &str = "tls";
 pub const LOOKUP: &str = "lookup";
 /// The kind of a boot script that a conductor has served for another's node.
 pub const SCRIPT: &str = "script";
+/// The kind of a boot file that a conductor is serving for another's node.
+pub const DOWNLOAD: &str = "download";
 
 /// A contact.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Contact {
-    /// [`TLS`], [`LOOKUP`] or [`SCRIPT`].
+    /// [`TLS`], [`LOOKUP`], [`SCRIPT`] or [`DOWNLOAD`].
     pub kind: String,
     /// The peer, if it is known.
     pub address: Option<IpAddr>,
     /// The node's id. Empty if it is not known.
     pub node: String,
-    /// The error, if there is one.
+    /// The error, if there is one, or a download's position.
     pub text: String,
 }
 
@@ -48,7 +50,8 @@ impl Contact {
     /// Records it. A repetition replaces the earlier one.
     pub fn record(self) {
         let mut recent = lock();
-        recent.retain(|(_, other)| *other != self);
+        let is_download = |it: &Self| it.kind == DOWNLOAD && it.node == self.node;
+        recent.retain(|(_, other)| *other != self && !(is_download(&self) && is_download(other)));
         if recent.len() == CONTACTS_MAX {
             recent.pop_front();
         }

@@ -37,11 +37,11 @@ impl Api {
         contact: v1::BootContact,
     ) -> Result<v1::ReportBootContactResponse, Failure> {
         let node: NodeId = contact.node_id.parse()?;
-        if contact.kind != contacts::SCRIPT {
-            return Err(Invalid::new("kind", &contact.kind, "is not `script`").into());
+        if ![contacts::SCRIPT, contacts::DOWNLOAD].contains(&contact.kind.as_str()) {
+            return Err(Invalid::new("kind", &contact.kind, "is not `script` or `download`").into());
         }
         let address = contact.address.parse().ok();
-        Contact::new(contacts::SCRIPT, address, &node.to_string(), &contact.text).record();
+        Contact::new(&contact.kind, address, &node.to_string(), &contact.text).record();
         Ok(v1::ReportBootContactResponse::default())
     }
 }

@@ -1,6 +1,7 @@
 //! Exchanges the contacts of booting machines with the members. An agent may call any member, and
-//! any conductor may serve a boot script.
+//! any conductor may serve the files of a boot.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
@@ -9,11 +10,22 @@ use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::{BootContact, ListBootContactsRequest};
 use bessemer_runtime::contacts::{self, Contact};
 use futures::future::join_all;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::Boots;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The shortest interval between two reports of a download.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A machine or BMC that fetches files here for a boot that another conductor waits for.
+#[derive(Debug, Default)]
+pub(super) struct RemoteBoot {
+    /// The address that has fetched the boot script.
+    pub(super) client: Option<IpAddr>,
+    reported_at: Option<Instant>,
+}
 
 impl Boots {
     /// The contacts since the node's boot began. A member that is old or silent contributes none.
@@ -38,12 +50,23 @@ impl Boots {
         contacts::recent(&node.to_string(), within).into_iter().chain(of_members).collect()
     }
 
-    /// Tells a member of a script for a node whose boot another conductor waits for.
-    pub(super) fn report(&self, script: Contact) {
+    /// Tells a member how far a download has come, unless one was told just now.
+    pub(super) fn report_download(&self, node: NodeId, name: &str, offset: u64) {
+        let mut remote = self.remote();
+        let reported_at = &mut remote.entry(node).or_default().reported_at;
+        if reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
+            *reported_at = Some(Instant::now());
+            let text = format!("{name} up to byte {offset}");
+            self.report(Contact::new(contacts::DOWNLOAD, None, &node.to_string(), &text));
+        }
+    }
+
+    /// Tells a member of a contact for a node whose boot another conductor waits for.
+    pub(super) fn report(&self, contact: Contact) {
         let Some(members) = &self.members else { return };
         let mut client = ConductorServiceClient::new(members.current().channel);
-        let address = script.address.map(|it| it.to_string()).unwrap_or_default();
-        let Contact { kind, node, text, .. } = script;
+        let address = contact.address.map(|it| it.to_string()).unwrap_or_default();
+        let Contact { kind, node, text, .. } = contact;
         let contact = message!(BootContact { kind, address, node_id: node, text });
         tokio::spawn(async move { timeout(TIMEOUT, client.report_boot_contact(contact)).await });
     }

@@ -43,6 +43,14 @@ impl File {
         }
     }
 
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Iso => "the ISO",
+            Self::Ramdisk => "the ramdisk",
+            Self::Other => "a boot file",
+        }
+    }
+
     fn download(self, evidence: &mut Evidence) -> Option<&mut Download> {
         match self {
             Self::Iso => Some(evidence.iso.get_or_insert_default()),
@@ -81,18 +89,16 @@ pub(crate) async fn observe_downloads(
         return response;
     }
     let nodes = named.map_or_else(|| boots.fetching_at(client, &path), |node| vec![node]);
-    let mut counted = Vec::new();
-    for node in nodes {
+    for node in &nodes {
         let mut by_node = boots.lock();
-        let Some(boot) = by_node.get_mut(&node) else { continue };
-        counted.push(node);
+        let Some(boot) = by_node.get_mut(node) else { continue };
         if let Some(download) = file.download(&mut boot.evidence) {
             download.client = client;
             download.size_bytes = size_of(&response).max(download.size_bytes);
             download.refusal = Some(status.as_u16()).filter(|it| *it >= 400 && *it != 416);
         }
     }
-    if counted.is_empty() || !status.is_success() {
+    if nodes.is_empty() || !status.is_success() {
         return response;
     }
     let mut offset = start_of(&response);
@@ -102,7 +108,7 @@ pub(crate) async fn observe_downloads(
     }
     response.map(|body| {
         let count = move |chunk: &bytes::Bytes| {
-            boots.note_bytes(&counted, (file, offset), chunk.len() as u64);
+            boots.note_bytes(&nodes, (file, offset), chunk.len() as u64);
             offset += chunk.len() as u64;
         };
         Body::from_stream(body.into_data_stream().inspect_ok(count))
@@ -117,6 +123,10 @@ impl Boots {
             }
             boot.evidence.script = Some(script.clone());
         }
+        let mut remote = self.remote();
+        remote.retain(|_, it| it.client != script.address);
+        remote.entry(node).or_default().client = script.address;
+        drop(remote);
         // The record here may be left from a boot before the node moved.
         self.report(script);
     }
@@ -124,7 +134,10 @@ impl Boots {
     fn note_bytes(&self, nodes: &[NodeId], (file, offset): (File, u64), bytes: u64) {
         let mut by_node = self.lock();
         for node in nodes {
-            let Some(boot) = by_node.get_mut(node) else { continue };
+            let Some(boot) = by_node.get_mut(node) else {
+                self.report_download(*node, file.name(), offset + bytes);
+                continue;
+            };
             file.download(&mut boot.evidence).into_iter().for_each(|it| it.bytes += bytes);
             boot.note_sign((file, offset));
         }
@@ -139,10 +152,15 @@ impl Boots {
             }
             _ => boot.evidence.script.as_ref().is_some_and(|it| it.address == client),
         };
-        let by_node = self.lock();
-        let found =
-            by_node.iter().filter(|it| is_shared && client.is_some() && is_its_client(it.1));
-        found.map(|(node, _)| *node).collect()
+        if !is_shared || client.is_none() {
+            return Vec::new();
+        }
+        let mut nodes: Vec<_> =
+            self.lock().iter().filter(|it| is_its_client(it.1)).map(|it| *it.0).collect();
+        if nodes.is_empty() {
+            nodes.extend(self.remote().iter().filter(|it| it.1.client == client).map(|it| *it.0));
+        }
+        nodes
     }
 }
 

@@ -71,6 +71,8 @@ pub(crate) struct Evidence {
     pub(super) script: Option<Contact>,
     pub(super) is_script_of_another_conductor: bool,
     pub(super) ramdisk: Option<Download>,
+    /// The latest file that another conductor has served, and how far.
+    pub(crate) remote_download: Option<String>,
     /// The latest failed handshake or refused lookup, and whether it is known to be this machine's.
     pub(super) refusal: Option<(Contact, bool)>,
     /// The ledger's description of a lookup that matches the wrong or several nodes.
@@ -83,6 +85,10 @@ impl Evidence {
     /// Takes in contacts, which are sorted latest first. With `is_shared`, the node's error is read
     /// by a project, which must not learn of other machines.
     pub(crate) fn add_contacts(&mut self, found: Vec<Contact>, is_shared: bool) {
+        let (downloads, found): (Vec<_>, Vec<_>) =
+            found.into_iter().partition(|it| it.kind == contacts::DOWNLOAD);
+        let download = downloads.into_iter().next().map(|it| it.text);
+        self.remote_download = download.or_else(|| self.remote_download.take());
         let (scripts, refusals): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|it| it.kind == contacts::SCRIPT);
         if self.script.is_none() && !scripts.is_empty() {
@@ -126,6 +132,9 @@ impl Evidence {
                 .map(|it| format!("{} fetched the boot script", client_name(it.address))),
         );
         seen.extend(self.ramdisk.as_ref().map(|ramdisk| ramdisk.describe("ramdisk")));
+        seen.extend(
+            self.remote_download.as_ref().map(|it| format!("another conductor served {it}")),
+        );
         match &self.route {
             _ if self.is_inherited => seen.push("another conductor saw the start".to_owned()),
             Route::OwnIso(_) if self.iso.is_none() => {

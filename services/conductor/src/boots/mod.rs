@@ -13,6 +13,7 @@ use std::time::Duration;
 use bessemer_domain::model::ids::NodeId;
 use tokio::time::Instant;
 
+use self::contacts::RemoteBoot;
 pub(crate) use self::downloads::{Served, observe_downloads};
 pub(crate) use self::evidence::{Evidence, Route};
 use crate::cluster::Members;
@@ -61,6 +62,7 @@ impl Boot {
 #[derive(Clone, Default)]
 pub(crate) struct Boots {
     by_node: Arc<Mutex<HashMap<NodeId, Boot>>>,
+    remote: Arc<Mutex<HashMap<NodeId, RemoteBoot>>>,
     members: Option<Arc<Members>>,
     /// The URL at which agents reach this conductor.
     pub(crate) conductor_address: String,
@@ -68,7 +70,7 @@ pub(crate) struct Boots {
 
 impl Boots {
     pub(crate) fn new(members: Arc<Members>, conductor_address: String) -> Self {
-        Self { by_node: Arc::default(), members: Some(members), conductor_address }
+        Self { members: Some(members), conductor_address, ..Self::default() }
     }
 
     /// Starts the record of a boot, before the BMC is given anything to fetch.
@@ -90,6 +92,10 @@ impl Boots {
 
     pub(crate) fn end(&self, node: NodeId) {
         self.lock().remove(&node);
+    }
+
+    fn remote(&self) -> MutexGuard<'_, HashMap<NodeId, RemoteBoot>> {
+        self.remote.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<NodeId, Boot>> {

@@ -236,7 +236,11 @@ async fn read_machine(context: &Context, job: &Job, is_last: bool) -> Result<boo
             boot.stage = stage;
         }
         let had_script = boot.evidence.has_script();
+        let download_before = boot.evidence.remote_download.clone();
         boot.evidence.add_contacts(contacts, is_shared);
+        if boot.evidence.remote_download != download_before {
+            boot.note_sign(boot.evidence.remote_download.clone());
+        }
         if !had_script && boot.evidence.has_script() {
             boot.note_sign("script of another conductor");
         }
