@@ -30,7 +30,16 @@ const ALIAS: &str = "bmc";
 const LOGGED_IN: &str = "bessemer-logged-in";
 
 /// The password goes by the environment, because anyone can read a command line.
-const ASK_PASSWORD: &str = "#!/bin/sh\nprintf '%s\\n' \"$BESSEMER_BMC_PASSWORD\"\n";
+const ASK_PASSWORD: &str = r#"#!/bin/sh
+# A second method would send a rejected password again, which counts towards a lockout.
+if [ -e "$0.asked" ]; then
+    echo 'Permission denied' >&2
+    kill -KILL "$PPID"
+    exit 1
+fi
+: >"$0.asked"
+printf '%s\n' "$BESSEMER_BMC_PASSWORD"
+"#;
 
 /// A BMC's shell drops what is typed before its prompt. It is ready after this much silence.
 const PROMPT_SILENCE: Duration = Duration::from_secs(1);

@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::node::Node;
+use bessemer_domain::model::node::{JsonMap, Node};
 use bessemer_domain::model::site::settings;
-use bessemer_hardware::HardwareError;
+
 use bessemer_runtime::chain;
 use tokio::time::{Instant, sleep};
 
@@ -200,15 +200,19 @@ async fn until_stalled(context: &Context, job: &Job, limit: Duration) -> Result<
     let interval = (limit / 5).clamp(Duration::from_secs(1), POLL_INTERVAL_MAX);
     let idle = || context.boots.with(job.node, |boot| boot.progress_at.elapsed());
     let mut logged = String::new();
-    let mut is_unreadable = false;
+    let mut reading = Reading::Answered;
     // A BMC that restarts cannot show the progress that the machine makes meanwhile.
-    while idle() < limit || (is_unreadable && idle() < limit + MARGIN) {
+    while idle() < limit || (reading == Reading::Unreadable && idle() < limit + MARGIN) {
         let left = limit.checked_sub(idle()).unwrap_or(interval);
         if needs_time(&node_of(context, job)?, BootTime::of(context, job)?) {
             deadline::allow(context, job, left + MARGIN).await;
         }
         sleep(interval.min(left)).await;
-        is_unreadable = read_machine(context, job, idle() >= limit).await?;
+        read_contacts(context, job).await?;
+        // Each rejected login counts towards a lockout.
+        if reading != Reading::Rejected(node_of(context, job)?.spec.driver_info.clone()) {
+            reading = read_machine(context, job, idle() >= limit).await?;
+        }
         let summary = evidence(context, job).summary();
         if summary != logged {
             job.log(&format!("booting: {summary}"));
@@ -218,23 +222,44 @@ async fn until_stalled(context: &Context, job: &Job, limit: Duration) -> Result<
     Ok(())
 }
 
-/// Returns whether the BMC has failed in a way that may pass.
-async fn read_machine(context: &Context, job: &Job, is_last: bool) -> Result<bool, Failure> {
+/// The result of a reading of the BMC.
+#[derive(Debug, PartialEq, Eq)]
+enum Reading {
+    /// With a status, or with an error that is not transient.
+    Answered,
+    Unreadable,
+    /// The login in this `driver_info` is wrong.
+    Rejected(JsonMap),
+}
+
+async fn read_machine(context: &Context, job: &Job, is_last: bool) -> Result<Reading, Failure> {
     let node = node_of(context, job)?;
     let bmc = bmc(context, job)?;
-    let uses_medium = is_last && node.spec.boot_interface().is_virtual_media();
-    let has_medium = if uses_medium { bmc.has_medium().await.ok().flatten() } else { None };
-    let contacts = context.boots.contacts(job.node).await;
     let status = bmc.boot_status().await;
-    let is_unreadable = status.as_ref().is_err_and(HardwareError::is_retryable);
-    let status = status.map_err(|error| chain(&error));
-    let is_shared = !node.spec.owner.is_empty() || !node.spec.lessee.is_empty();
+    let uses_medium = is_last && status.is_ok() && node.spec.boot_interface().is_virtual_media();
+    let has_medium = if uses_medium { bmc.has_medium().await.ok().flatten() } else { None };
+    let reading = match &status {
+        Err(error) if error.is_retryable() => Reading::Unreadable,
+        Err(error) if error.is_login_rejected() => Reading::Rejected(node.spec.driver_info.clone()),
+        Ok(_) | Err(_) => Reading::Answered,
+    };
     context.boots.with(job.node, |boot| {
         let stage = status.as_ref().ok().and_then(|it| it.stage.clone());
         if stage.is_some() && stage != boot.stage {
             boot.note_sign(&stage);
             boot.stage = stage;
         }
+        boot.evidence.status = Some(status.map_err(|error| chain(&error)));
+        boot.evidence.has_medium = has_medium;
+    });
+    Ok(reading)
+}
+
+async fn read_contacts(context: &Context, job: &Job) -> Result<(), Failure> {
+    let spec = &node_of(context, job)?.spec;
+    let is_shared = !spec.owner.is_empty() || !spec.lessee.is_empty();
+    let contacts = context.boots.contacts(job.node).await;
+    context.boots.with(job.node, |boot| {
         let had_script = boot.evidence.has_script();
         let download_before = boot.evidence.remote_download.clone();
         boot.evidence.add_contacts(contacts, is_shared);
@@ -244,8 +269,6 @@ async fn read_machine(context: &Context, job: &Job, is_last: bool) -> Result<boo
         if !had_script && boot.evidence.has_script() {
             boot.note_sign("script of another conductor");
         }
-        boot.evidence.status = Some(status);
-        boot.evidence.has_medium = has_medium;
     });
-    Ok(is_unreadable)
+    Ok(())
 }
