@@ -174,7 +174,14 @@ impl Evidence {
         let own_refusal = self.refusal.as_ref().filter(|it| it.1);
         let cause = own_refusal.map(|it| self.cause_of_refusal(it));
         let cause = cause.or_else(|| self.cause_in_firmware()).or_else(|| self.cause_in_delivery());
-        cause.unwrap_or_else(|| self.cause_after_delivery())
+        cause.unwrap_or_else(|| match &self.refusal {
+            Some(refusal) => format!(
+                "{}. If that was another machine: {}",
+                self.cause_of_refusal(refusal),
+                self.cause_after_delivery()
+            ),
+            None => self.cause_after_delivery(),
+        })
     }
 
     fn stage(&self) -> Option<&str> {
@@ -187,21 +194,20 @@ impl Evidence {
     }
 
     fn cause_in_firmware(&self) -> Option<String> {
-        match self.stage()? {
-            "SetupEntered" => Some(
+        let has_booted_iso = self.iso.as_ref().is_some_and(Download::is_enough_to_boot);
+        // Some BMCs never report a later stage.
+        let has_booted = self.script.is_some() || (has_booted_iso && !self.is_iso_copied);
+        let cause = match self.stage()? {
+            "SetupEntered" => {
                 "the machine waits in its firmware's setup; look at its console for a prompt or an error"
-                    .to_owned(),
-            ),
-            stage if stage.ends_with("InitializationStarted") || stage == "PCIResourceConfigStarted" => {
-                let has_booted = self.script.is_some();
-                (!has_booted).then(|| {
-                    "the firmware has not finished its self-test; check the BMC's event log for a \
-                     hardware fault, or raise boot_seconds"
-                        .to_owned()
-                })
             }
-            _ => None,
-        }
+            stage if is_self_test(stage) && !has_booted => {
+                "the firmware has not finished its self-test; check the BMC's event log for a \
+                 hardware fault, or raise boot_seconds"
+            }
+            _ => return None,
+        };
+        Some(cause.to_owned())
     }
 
     fn cause_in_delivery(&self) -> Option<String> {
@@ -246,8 +252,7 @@ impl Evidence {
 
     fn cause_after_delivery(&self) -> String {
         let is_delivered = self.iso.iter().chain(&self.ramdisk).any(Download::is_enough_to_boot);
-        match (&self.refusal, &self.route) {
-            (Some(refusal), _) => self.cause_of_refusal(refusal),
+        match &self.route {
             _ if self.is_iso_copied => format!(
                 "the BMC copied the ISO before the start, and the machine did not boot it or has no \
                  network; check its boot order and boot mode. Otherwise {NO_NETWORK}"
@@ -260,7 +265,7 @@ impl Evidence {
                  it can fetch the script's URLs, and its console"
                     .to_owned()
             }
-            (_, Route::OtherIso) => format!(
+            Route::OtherIso => format!(
                 "the ISO was not booted, or its system has no network; check that the BMC can \
                  fetch deploy_iso. Otherwise {NO_NETWORK}"
             ),
@@ -289,6 +294,11 @@ impl Evidence {
         };
         cause.to_owned()
     }
+}
+
+/// Whether a stage of Redfish's `BootProgress` is part of the firmware's self-test.
+pub(crate) fn is_self_test(stage: &str) -> bool {
+    stage.ends_with("InitializationStarted") || stage == "PCIResourceConfigStarted"
 }
 
 fn describe_refusal((contact, is_own): &(Contact, bool)) -> String {
