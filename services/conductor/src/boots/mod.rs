@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use self::contacts::RemoteBoot;
 pub(crate) use self::downloads::{Served, observe_downloads};
-pub(crate) use self::evidence::{Evidence, Route};
+pub(crate) use self::evidence::{Evidence, Route, is_self_test};
 use crate::cluster::Members;
 
 /// Firmware may restart twice to apply settings. Beyond that, a repeated sign is a boot loop, or a

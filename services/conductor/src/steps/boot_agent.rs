@@ -6,7 +6,7 @@ use std::time::Duration;
 use bessemer_domain::model::node::{BootInterface, BootOnce, MachineFact, Node, PowerState};
 use bessemer_domain::queries::readiness::boots_own_iso;
 use bessemer_domain::{CommandBody, Reason};
-use bessemer_hardware::BootDevice;
+use bessemer_hardware::{BootDevice, BootStatus};
 
 use reqwest::Url;
 use tokio::time::timeout;
@@ -18,12 +18,15 @@ use super::job::{Failure, Job};
 use super::{boot_wait, checkpoint, machine};
 use crate::agent::sessions::Session;
 use crate::bmc::boot_source::{base_url, once};
-use crate::boots::{Evidence, Route};
+use crate::boots::{Evidence, Route, is_self_test};
 use crate::http::boot_part::Part;
 use crate::http::network_boot::iso_path;
 
 /// How long a machine may keep running after its BMC has accepted a reset.
 const RESET_DELAY: Duration = Duration::from_secs(10);
+
+/// The interval between two readings of a machine that has restarted by itself.
+const SELF_TEST_INTERVAL: Duration = Duration::from_secs(20);
 
 /// More requests than it takes to start a machine.
 const START_REQUESTS: u32 = 30;
@@ -39,8 +42,37 @@ pub(super) async fn connected(
 ) -> Result<Session, Failure> {
     match timeout(patience, context.agents.connected(job.node)).await {
         Ok(session) => Ok(session),
-        Err(_) => booted(context, job).await,
+        Err(_) => match Box::pin(after_own_restart(context, job)).await? {
+            Some(session) => Ok(session),
+            None => booted(context, job).await,
+        },
     }
+}
+
+/// Lets a machine that has restarted by itself finish its self-test, in which firmware may apply an
+/// update. Returns the session if the machine then boots an agent.
+async fn after_own_restart(context: &Context, job: &Job) -> Result<Option<Session>, Failure> {
+    let bmc = bmc(context, job)?;
+    let is_testing =
+        |status: BootStatus| status.is_on && status.stage.as_deref().is_some_and(is_self_test);
+    if !bmc.boot_status().await.is_ok_and(is_testing) {
+        return Ok(None);
+    }
+    let will_boot_agent = node_of(context, job)?.spec.boots_agent_persistently();
+    context.boots.begin(job.node, Evidence::default());
+    let arrival = async {
+        loop {
+            let session =
+                timeout(SELF_TEST_INTERVAL, context.agents.connected(job.node)).await.ok();
+            if session.is_some()
+                || !(will_boot_agent
+                    || bmc.boot_status().await.map_or_else(|it| it.is_retryable(), is_testing))
+            {
+                return session;
+            }
+        }
+    };
+    Ok(boot_wait::watch(context, job, arrival).await?.ok().flatten())
 }
 
 /// The session of a new agent. A boot that stalls is repeated.
