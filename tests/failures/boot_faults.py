@@ -5,7 +5,10 @@ import ssl
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from email.message import Message
 from urllib.parse import urljoin
+
+from testbed.redfish import SYSTEM
 
 from .row import Fault, Row
 from .server import Server
@@ -51,6 +54,17 @@ def read_iso_start(server: Server) -> None:
 def drop_medium(server: Server) -> None:
     read_iso_start(server)
     server.media["CD"] = None
+
+
+def copy_iso_at_insertion(server: Server) -> None:
+    """The BMC fetches the whole ISO before the power-on, and the machine does not boot it."""
+
+    def intercept(method: str, target: str, _: Message) -> None:
+        if (method, target) == ("PATCH", SYSTEM) and server.media["CD"]:
+            read_iso(server)
+
+    server.bmc.intercept = intercept
+    boots(hang)(server)
 
 
 def turn_off(server: Server) -> None:
@@ -128,6 +142,7 @@ ROWS = [
     Row("in-firmware-setup", boots(hang, stage="SetupEntered"), "waits in its firmware's setup"),
     Row("turns-itself-off", boots(turn_off), "the machine did not stay on"),
     Row("iso-without-network", boots(read_iso), "the ramdisk was loaded, but nothing has called from it"),
+    Row("iso-copied-before-start", copy_iso_at_insertion, "the BMC copied the ISO before the start"),
     Row("shared-iso-silent", use_shared_iso(hang), "check that the BMC can fetch deploy_iso"),
     Row("conductor-blocked", block_conductor, "the agent found its node, but cannot reach the conductor"),
     Row("conflicting-identity", present_other_uuid, "has a MAC address or the system UUID of node"),

@@ -1,11 +1,11 @@
-"""The deploy ISO is ejected however its operation ends."""
+"""The deploy ISO is ejected however its operation ends, and an operator's medium is not."""
 
 from testbed.checks import check, wait_until
 from testbed.processes import output
 
 from .lab import Lab
 from .logs import failed_server
-from .server import Server
+from .server import WAIT, Server
 
 # The ejection after a failure follows the end of the operation.
 EJECTION_SECONDS = 30
@@ -33,4 +33,13 @@ def abort_ejects_iso(lab: Lab) -> None:
     check_ejected(server)
 
 
-CASES = [cleaning_ejects_iso, failure_ejects_iso, abort_ejects_iso]
+def reboot_keeps_medium_mounted_at_bmc(lab: Lab) -> None:
+    server = Server(lab).enroll()
+    output(server.order("clean", "--clean-step=erase_devices_metadata"))
+    check_ejected(server)
+    url = server.media["CD"] = lab.publish(bytes(2048), name="firmware.iso")
+    lab.cli("node", "power", "reboot", server.name, *WAIT)
+    check(server.media["CD"] == url, "the operator's medium was ejected")
+
+
+CASES = [cleaning_ejects_iso, failure_ejects_iso, abort_ejects_iso, reboot_keeps_medium_mounted_at_bmc]

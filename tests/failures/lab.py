@@ -1,6 +1,7 @@
 """The cluster that all cases share, and the web server with their images."""
 
 import hashlib
+import shutil
 import subprocess
 from collections.abc import Mapping
 from itertools import count
@@ -15,6 +16,8 @@ from testbed.web import Response
 from .firewall import Firewall
 
 TRANSFER_TIMEOUT_SECONDS = 5
+# A conductor that serves boot files, and whose group has no nodes.
+OTHER_CONDUCTOR = "conductor-2"
 
 Result = subprocess.CompletedProcess[str]
 
@@ -28,6 +31,7 @@ class Lab(Cluster):
         # The conductor's listeners for BMCs and firmware. The second has a self-signed certificate.
         self.http_url = f"http://{self.address('conductor/http')}"
         self.https_url = self.url("conductor/https")
+        self.other_http_url = f"http://{self.address(f'{OTHER_CONDUCTOR}/http')}"
         self.conductor_firewall = Firewall(self, self.port("conductor"))
         self.cache_firewall = Firewall(self, self.port(f"{CACHE}/http"))
         self._files: dict[str, Response] = {}
@@ -49,6 +53,11 @@ class Lab(Cluster):
                 "sensors": {"interval_seconds": 0},
             },
         )
+        # One row hides a file of the first conductor's ramdisk, so this one has a copy.
+        copy = shutil.copytree(self.ramdisk_dir, self.dir / "other-ramdisk")
+        other_http = http | {"listen": self.address(f"{OTHER_CONDUCTOR}/http"), "ramdisk_dir": str(copy)}
+        self.conductors.append(OTHER_CONDUCTOR)
+        self.start(OTHER_CONDUCTOR, conductor_group="other", http=other_http)
         timeout = f"agent.transfer_timeout_seconds={TRANSFER_TIMEOUT_SECONDS}"
         self.cli("cluster", "settings", timeout, "record_consoles=true")
 

@@ -82,4 +82,15 @@ def logs_survive_conductor_restart(lab: Lab) -> None:
     check(after.startswith(before), f"the log was:\n{before}\nand is now:\n{after}")
 
 
+def logs_name_offline_conductor(lab: Lab) -> None:
+    server = failed_server(lab)
+    lab.stop("conductor")
+    try:
+        lab.wait_until(lambda: not lab.is_online("conductor"), "the conductor to go offline")
+        result = lab.attempt("node", "logs", server.name)
+    finally:
+        lab.start_again("conductor", lab.programs)
+    check_contains(result.stdout + result.stderr, "conductor: it is offline", "the output of `node logs`")
+
+
 CASES = [logs_have_each_source, logs_follow_operation, logs_select_earlier_operation, support_bundle_has_log]

@@ -11,14 +11,20 @@ from pathlib import Path
 
 from testbed.checks import Failure
 
-from . import console, ejection, logs, repairs, restarts
+from . import console, ejection, logs, plugins, repairs, restarts, slow_boots
 from .lab import Lab
 from .table import ROWS, Table
 
 # Cases wait most of the time.
 CONCURRENT_CASES = 12
 # Those that wait longest come first.
-CASES = [*restarts.CASES, *console.CASES, *repairs.CASES, *logs.CASES, *ejection.CASES]
+CASES = [case for it in (restarts, slow_boots, console, repairs, logs, ejection, plugins) for case in it.CASES]
+# These stop the conductor, so they run last, one at a time.
+STOPPING_CASES = [
+    logs.logs_survive_conductor_restart,
+    logs.logs_name_offline_conductor,
+    plugins.plugin_log_masks_secret_after_restart,
+]
 
 Cases = dict[str, Callable[[], None]]
 
@@ -49,7 +55,7 @@ def main() -> int:
         if table.errors:
             comparisons = table.errors_differ, table.list_has_failed_nodes, table.doctor_names_failed_nodes
             results |= run({it.__name__: it for it in comparisons})
-        results |= run(chosen(with_lab(lab, [logs.logs_survive_conductor_restart])))
+        results |= run(chosen(with_lab(lab, STOPPING_CASES)))
         lab.check_servers()
     if not results:
         parser.error("no case has such a name")

@@ -5,7 +5,7 @@ from email.message import Message
 
 from testbed.checks import check
 from testbed.processes import output
-from testbed.redfish import ROOT, Reply, collection, link
+from testbed.redfish import ROOT, Json, Reply, collection, link
 
 from .lab import Lab, check_contains
 from .server import Server, reply
@@ -40,12 +40,16 @@ def add_update_service(server: Server) -> list[str]:
     return updates
 
 
+def update_step(lab: Lab) -> Json:
+    settings = [{"component": "bios", "url": lab.publish(bytes(range(256)) * 16, name="bios.bin")}]
+    return {"interface": "firmware", "step": "update", "args": {"settings": settings}}
+
+
 def update_to_installed_firmware_succeeds(lab: Lab) -> None:
     server = Server(lab)
     updates = add_update_service(server)
     server.enroll("--driver-info=bmc_apply_timeout=1")
-    settings = [{"component": "bios", "url": lab.publish(bytes(range(256)) * 16, name="bios.bin")}]
-    step = {"interface": "firmware", "step": "update", "args": {"settings": settings}}
+    step = update_step(lab)
     for count in 1, 2:
         lab.rest("PUT", f"/v1/nodes/{server.name}/states/provision", {"target": "clean", "clean_steps": [step]})
         server.wait_for_operation()

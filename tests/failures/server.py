@@ -85,10 +85,13 @@ class Server(Machine):
     def deploy(self) -> Result:
         return self.order("deploy", *_options(self.deploy_options))
 
+    def begin_deployment(self) -> None:
+        self.lab.cli("node", "deploy", self.name, *_options(self.deploy_options))
+
     def begin_stalled_deployment(self) -> None:
         """Returns when the machine is in the boot loader, where it stays until `proceed`."""
         self.stalls = True
-        self.lab.cli("node", "deploy", self.name, *_options(self.deploy_options))
+        self.begin_deployment()
         self.lab.wait_until(lambda: self.running == Running.STALLED, f"{self.name} to boot")
 
     def wait_for_operation(self, status: int = 0) -> None:
@@ -101,15 +104,15 @@ class Server(Machine):
     def logs(self, *options: str) -> str:
         return self.lab.cli("node", "logs", self.name, *options)
 
-    def fetch(self, url: str, headers: Mapping[str, str] = {}) -> bytes:
-        """Sends a GET request from this server's address. Trusts only the cluster's authority."""
+    def fetch(self, url: str, headers: Mapping[str, str] = {}, method: str = "GET") -> bytes:
+        """Sends a request from this server's address. Trusts only the cluster's authority."""
         host, source = urlsplit(url).netloc, (self.address, 0)
         client = HTTPConnection(host, timeout=60, source_address=source)
         if url.startswith("https:"):
             trust = ssl.create_default_context(cafile=self.lab.ca_file)
             client = HTTPSConnection(host, timeout=60, source_address=source, context=trust)
         with closing(client):
-            client.request("GET", url.partition(host)[2], headers=dict(headers))
+            client.request(method, url.partition(host)[2], headers=dict(headers))
             return client.getresponse().read()
 
     def boot_agent(self, token: bytes = b"") -> None:
