@@ -25,7 +25,11 @@ FILES = {
         "services/api/src/rest/keystone/config.rs",
         "crates/access/src/limit.rs",
     ],
-    "bessemer-conductor": ["services/conductor/src/config.rs", "services/conductor/src/network/options.rs"],
+    "bessemer-conductor": [
+        "services/conductor/src/config.rs",
+        "services/conductor/src/logs/config.rs",
+        "services/conductor/src/network/options.rs",
+    ],
     "bessemer-image-cache": [
         "services/image-cache/src/config.rs",
         "services/image-cache/src/fetch/origins.rs",
