@@ -8,6 +8,9 @@ use tokio::time::Instant;
 
 use crate::HardwareError;
 
+/// The time that an accepted power-off gets if the BMC cannot show its effect.
+pub(crate) const FORCE_OFF_DELAY: Duration = Duration::from_secs(5);
+
 /// How long a power state may take to change: Ironic's `power_state_change_timeout`.
 pub(crate) const POWER_LIMIT: Duration = Duration::from_secs(60);
 

@@ -324,8 +324,11 @@ impl Bmc for Machine {
                 return self.switch("off", false, entitled).await;
             }
             entitled().await;
-            // A BMC whose machine is really off may refuse.
-            self.tool.run(&["chassis", "power", "off"]).await.ok();
+            match self.tool.run(&["chassis", "power", "off"]).await {
+                Ok(_) => tokio::time::sleep(crate::poll::FORCE_OFF_DELAY).await,
+                // A BMC whose machine is really off may refuse, but it must still respond.
+                Err(_) => drop(self.power().await?),
+            }
             Ok(())
         }
         .boxed()

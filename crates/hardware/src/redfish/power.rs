@@ -91,9 +91,16 @@ pub(super) async fn force_off(
     if state(&system)? != OFF {
         return switch(service, system, SWITCH_OFF, entitled).await;
     }
-    // A BMC whose machine is really off may refuse with any status, or not list the reset type.
+    // A BMC whose machine is really off may refuse, or not list the reset type.
     let action = Action::required(&system, "ComputerSystem.Reset")?;
-    service.post(&action.target, &json!({"ResetType": "ForceOff"}), entitled).await.map(drop)
+    let answer = service.post(&action.target, &json!({"ResetType": "ForceOff"}), entitled).await?;
+    match answer.status.as_u16() {
+        200..300 => tokio::time::sleep(crate::poll::FORCE_OFF_DELAY).await,
+        // These say that the BMC has not looked at the request.
+        401 | 403 | 429 | 502..=504 => drop(answer.accepted()?),
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Sends a non-maskable interrupt.

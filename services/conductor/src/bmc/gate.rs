@@ -16,6 +16,7 @@ use bessemer_hardware::{
 };
 
 use super::identity::{self, BmcError, Permit, Unidentified};
+use super::stop;
 use super::storage::Protected;
 use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
@@ -213,7 +214,7 @@ impl Bmc<'_> {
 
     /// Boots the machine after [`Self::power_off`] or [`Self::shut_down`]: by a reset, if those left it running.
     pub(crate) async fn start(&self, gracefully: bool) -> Result<(), BmcError> {
-        if !self.stays_on() || !self.is_on().await? {
+        if !self.stays_on() || !stop::is_running(self).await? {
             return self.power_on().await;
         }
         let permit = self.power_permit().await?;
@@ -301,6 +302,11 @@ impl Bmc<'_> {
         }
         let is_first = self.is_system_untouched();
         let permit = self.power_permit().await?;
+        // Without an identity, a machine that only seems off may be another one.
+        if !permit.is_confirmed() {
+            stop::is_running(self).await?;
+            return Box::pin(self.power_off()).await;
+        }
         self.note_refusal(is_first, self.machine.force_off(&|| permit.entitled()).await).await
     }
 
@@ -319,6 +325,7 @@ impl Bmc<'_> {
         if self.stays_on() {
             return Ok(());
         }
+        stop::is_running(self).await?;
         let permit = self.power_permit().await?;
         Ok(self.machine.shut_down(&|| permit.entitled()).await?)
     }

@@ -43,7 +43,7 @@ impl From<BmcError> for Trouble {
 pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
     stop_machine(context, job).await?;
-    let is_on = bmc.stays_on() && job.persist(async || bmc.is_on().await).await?;
+    let is_on = bmc.stays_on() && job.persist(|| stop::is_running(&bmc)).await?;
     Ok(StepResult::Power(if is_on { PowerState::On } else { PowerState::Off }))
 }
 
