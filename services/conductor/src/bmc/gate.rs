@@ -116,29 +116,33 @@ impl Bmc<'_> {
         self.permit_for(Unidentified::Refused).await
     }
 
-    /// For a call that changes only the power, or what the machine boots. A plan has confirmed the
-    /// machine before its first step, and may have powered it off since.
-    async fn boot_permit(&self) -> Result<Permit<'_>, BmcError> {
-        let has_confirmed = self.cluster.replica.look(|state| {
+    /// Whether the calls are for a plan that has confirmed the machine.
+    fn has_confirmed(&self) -> bool {
+        self.cluster.replica.look(|state| {
             let plan = state.node(self.node).and_then(|node| node.plan.as_ref());
             let mut steps =
                 plan.filter(|it| Some(it.id) == self.plan).into_iter().flat_map(|it| &it.steps);
             steps.any(|it| it.status != StepStatus::Pending && it.step.touches_machine())
-        });
-        if !has_confirmed && !self.is_starting {
+        })
+    }
+
+    /// For a call that changes only the power, or what the machine boots. A plan has confirmed the
+    /// machine before its first step, and may have powered it off since.
+    async fn boot_permit(&self) -> Result<Permit<'_>, BmcError> {
+        if !self.has_confirmed() && !self.is_starting {
             return self.permit().await;
         }
-        match self.permit_for(Unidentified::AcceptedIfOff).await {
-            Err(BmcError::Unidentified(message)) if has_confirmed => {
-                Err(BmcError::IdentityLost(message))
-            }
-            permit => permit,
-        }
+        self.permit_for(Unidentified::AcceptedIfOff).await
     }
 
     async fn permit_for(&self, unidentified: Unidentified) -> Result<Permit<'_>, BmcError> {
         let bmc = &*self.machine;
-        Box::pin(Permit::new(self.cluster, self.node, self.epoch, bmc, unidentified)).await
+        match Box::pin(Permit::new(self.cluster, self.node, self.epoch, bmc, unidentified)).await {
+            Err(BmcError::Unidentified(message)) if self.has_confirmed() => {
+                Err(BmcError::IdentityLost(message))
+            }
+            permit => permit,
+        }
     }
 
     /// For a call that stops the deployed system, or changes what it boots. The ledger learns of
