@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The time that a BMC has to serve a path again.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
+pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The pauses after the first and second rejection of a login that has worked before. The third is
 /// final. BMCs commonly lock an account after three failures in a minute.

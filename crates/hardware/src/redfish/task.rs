@@ -9,6 +9,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::answer::Answer;
+use super::history::RECOVERY_TIMEOUT;
 use super::resource::same_path;
 use super::service::Service;
 use crate::poll::{PAUSE, PAUSE_MAX};
@@ -35,6 +36,8 @@ pub(super) enum State {
     /// The job at this path does the work.
     Continued(String),
     Done,
+    /// It has ended without a word of success.
+    Unconfirmed,
     Failed(String),
 }
 
@@ -99,8 +102,10 @@ async fn follow(
     while Instant::now() < deadline {
         match read(service, &path).await? {
             None if last_active.elapsed() < APPEAR_TIMEOUT => {}
+            None if last_active.elapsed() < RECOVERY_TIMEOUT && is_listed(service, &path).await => {
+            }
             // A BMC that has updated itself may have lost the task. Callers read the result back.
-            None => return Ok(None),
+            None | Some(State::Unconfirmed) => return Ok(None),
             Some(State::Done) => {
                 service.has_completed_task.store(true, Ordering::Relaxed);
                 return Ok(None);
@@ -137,13 +142,30 @@ async fn read(service: &Service, path: &str) -> Result<Option<State>, HardwareEr
     };
     let body = answer.json();
     // A web server that starts before its Redfish service responds with pages.
-    if answer.is_page() || (answer.status == StatusCode::ACCEPTED && state_name(&body).is_none()) {
+    let is_cut = body.is_null() && answer.mentions(&["{"]);
+    if answer.is_page()
+        || is_cut
+        || (answer.status == StatusCode::ACCEPTED && state_name(&body).is_none())
+    {
         return Ok(Some(State::Running));
     }
+    // A task monitor ends with the response of the operation itself.
+    let is_success =
+        answer.status == StatusCode::NO_CONTENT || messages(&body).any(|it| has_id(it, ".Success"));
     Ok(Some(match state_of(&body) {
         State::Failed(_) if answer.mentions(&UNCHANGED_MESSAGES) => State::Done,
+        State::Done if state_name(&body).is_none() && !is_success => State::Unconfirmed,
         state => state,
     }))
+}
+
+/// Whether the collection still lists a task that is not served.
+async fn is_listed(service: &Service, path: &str) -> bool {
+    let Some((collection, _)) = path.trim_end_matches('/').rsplit_once('/') else { return false };
+    let Ok(answer) = service.look_at(collection).await else { return true };
+    let body = answer.json();
+    let members = body["Members"].as_array().into_iter().flatten();
+    members.filter_map(|it| it["@odata.id"].as_str()).any(|it| same_path(it, path))
 }
 
 fn state_name(body: &Value) -> Option<&str> {
