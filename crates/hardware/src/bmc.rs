@@ -316,9 +316,13 @@ pub trait Bmc: Debug + Send + Sync {
         self.power_off(entitled)
     }
 
-    /// Ejects the deploy ISO, and any medium whose URL contains `mark` or is not shown. The boot
-    /// device stays as it is.
-    fn eject_media<'a>(&'a self, _mark: &'a str, _entitled: Entitled<'a>) -> Outcome<'a, ()> {
+    /// Empties the virtual drives. With `mark`, only those with the deploy ISO or with a URL that
+    /// contains it. The boot device stays as it is.
+    fn eject_media<'a>(
+        &'a self,
+        _mark: Option<&'a str>,
+        _entitled: Entitled<'a>,
+    ) -> Outcome<'a, ()> {
         Box::pin(std::future::ready(Ok(())))
     }
 

@@ -43,7 +43,7 @@ impl Machine {
         let paths = drives.iter().map(|drive| drive.0.path.clone()).collect();
         let mut memory = self.service.memory.lock();
         memory.layout.of(system).drives = paths;
-        let name = format!("the drives of {}", system.path);
+        let name = format!("the drives of {} {}", system.path, system.label("/UUID"));
         if !drives.is_empty() {
             memory.history.note_served(&name, true);
         } else if memory.history.note_missing(&name, Instant::now()) {
@@ -327,17 +327,13 @@ impl Machine {
     /// See [`crate::Bmc::eject_media`].
     pub(super) async fn eject_after_boot(
         &self,
-        mark: &str,
+        mark: Option<&str>,
         entitled: Entitled<'_>,
     ) -> Result<(), HardwareError> {
         let system = self.system().await?;
-        let deploy_iso =
-            self.deploy_iso.as_deref().and_then(|url| url.split('?').next()?.rsplit('/').next());
         let is_ours = |drive: &Drive| {
             let image = drive.0.label("/Image");
-            image.is_empty()
-                || image.contains(mark)
-                || deploy_iso.is_some_and(|it| image.contains(it))
+            mark.is_none_or(|mark| image.contains(mark) || self.deploy_iso.as_ref() == Some(&image))
         };
         let mut drives = self.drives(&system).await?;
         drives.retain(is_ours);

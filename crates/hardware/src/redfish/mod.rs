@@ -306,7 +306,7 @@ impl Bmc for Machine {
         async move { power::force_off(&self.service, self.system().await?, entitled).await }.boxed()
     }
 
-    fn eject_media<'a>(&'a self, mark: &'a str, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+    fn eject_media<'a>(&'a self, mark: Option<&'a str>, entitled: Entitled<'a>) -> Outcome<'a, ()> {
         self.eject_after_boot(mark, entitled).boxed()
     }
 

@@ -314,10 +314,11 @@ impl Bmc<'_> {
         self.note_refusal(is_first, self.machine.force_off(&|| permit.entitled()).await).await
     }
 
-    pub(super) async fn eject_media(&self) -> Result<(), BmcError> {
+    pub(super) async fn eject_media(&self, medium: stop::Medium) -> Result<(), BmcError> {
         let permit = self.permit_for(Unidentified::AcceptedIfOff).await?;
         // The URLs that conductors serve for a node contain its id.
-        Ok(self.machine.eject_media(&self.node.to_string(), &|| permit.entitled()).await?)
+        let mark = (medium == stop::Medium::Unknown).then(|| self.node.to_string());
+        Ok(self.machine.eject_media(mark.as_deref(), &|| permit.entitled()).await?)
     }
 
     /// The time that one request may take. Every limit around requests follows it.

@@ -167,9 +167,9 @@ async fn change_power(
     let logs = control.logs.clone();
     let scope = Scope::default().observed_by(move |exchange| logs.append_exchange(node, exchange));
     let bmc = control.gate.bmc(node, epoch)?.within(scope);
-    let (may_hold_iso, may_run) = control.gate.cluster.replica.look(|state| {
-        let Some(node) = state.node(node) else { return (false, false) };
-        (stop::may_hold_deploy_iso(state, node), stop::may_run(node))
+    let (medium, may_run) = control.gate.cluster.replica.look(|state| {
+        let Some(node) = state.node(node) else { return (None, false) };
+        (stop::medium_to_eject(state, node), stop::may_run(node))
     });
     match target {
         PowerTarget::On => {}
@@ -181,9 +181,9 @@ async fn change_power(
         }
         PowerTarget::Nmi => bmc.inject_nmi().await?,
     }
-    if may_hold_iso
+    if let Some(medium) = medium
         && ![PowerTarget::On, PowerTarget::Nmi].contains(&target)
-        && let Err(error) = stop::eject(&bmc).await
+        && let Err(error) = stop::eject(&bmc, medium).await
     {
         tracing::warn!(node.id = %node, error, "the deploy ISO may still be attached");
     }

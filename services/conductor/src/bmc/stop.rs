@@ -63,23 +63,35 @@ pub(crate) async fn is_running(bmc: &Bmc<'_>) -> Result<bool, HardwareError> {
     Ok(is_on)
 }
 
-/// Whether a virtual drive may hold the deploy ISO, and holds nothing that is in use.
-pub(crate) fn may_hold_deploy_iso(state: &State, node: &Node) -> bool {
-    node.plan.as_ref().is_some_and(Plan::uses_agent)
+/// What is known of the medium in a virtual drive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Medium {
+    /// An agent was booted from it just now. Some BMCs do not show its URL as it was given.
+    Own,
+    /// An operator may have mounted it since.
+    Unknown,
+}
+
+/// The medium that the node's power request ejects: none that is in use, or that no agent ran from.
+pub(crate) fn medium_to_eject(state: &State, node: &Node) -> Option<Medium> {
+    let may_hold_iso = node.plan.as_ref().is_some_and(Plan::uses_agent)
         && node.management.virtual_media.is_none()
         && ![ProvisionState::Active, ProvisionState::Rescue].contains(&node.provision.state)
-        && !state.is_system_untouched(node.id)
+        && !state.is_system_untouched(node.id);
+    let ends_plan = node.power.request.as_ref().is_some_and(|it| it.since == node.provision.since);
+    may_hold_iso
+        .then(|| if ends_plan || node.agent.is_some() { Medium::Own } else { Medium::Unknown })
 }
 
 /// Ejects the deploy ISO of a node that boots from virtual media. The error is for a warning.
-pub(crate) async fn eject(bmc: &Bmc<'_>) -> Result<(), String> {
+pub(crate) async fn eject(bmc: &Bmc<'_>, medium: Medium) -> Result<(), String> {
     if !bmc.node().is_some_and(|node| node.spec.boot_interface().is_virtual_media()) {
         return Ok(());
     }
     let deadline = Instant::now() + EJECT_TIMEOUT;
     let mut backoff = retry::backoff();
     loop {
-        match bmc.eject_media().await {
+        match bmc.eject_media(medium).await {
             Ok(()) => return Ok(()),
             Err(error) if error.is_retryable() && Instant::now() < deadline => backoff.wait().await,
             Err(error) => return Err(format!("the virtual CD was not ejected: {}", chain(&error))),

@@ -56,7 +56,7 @@ pub(super) async fn stop_machine(context: &Context, job: &Job) -> Result<(), Fai
 
 /// Ejects the medium of a machine that was stopped. A failure becomes a note of the step.
 pub(super) async fn eject(context: &Context, job: &Job) -> Result<(), Failure> {
-    match Box::pin(stop::eject(&bmc(context, job)?)).await {
+    match Box::pin(stop::eject(&bmc(context, job)?, stop::Medium::Own)).await {
         Ok(()) => Ok(()),
         Err(cause) => read_back::not_verified(context, job, &cause).await,
     }
