@@ -131,6 +131,38 @@ def reboot_restarts_machine_reported_off(lab: Lab) -> None:
     check(len(server.bmc_starts) == starts + 1, "the machine was not restarted")
 
 
+def active_server_with_starting_bmc(lab: Lab, *options: str) -> Server:
+    """Returns a running server whose BMC reports `Off` and refuses resets for a while."""
+    server = Server(lab).provide(*options)
+    output(server.deploy())
+    off = misreport(server, PowerState="Off")
+    ready_at = time.monotonic() + STARTING_SECONDS
+
+    def intercept(method: str, target: str, headers: Message) -> Reply | None:
+        if time.monotonic() > ready_at:
+            return None
+        if target.endswith("ComputerSystem.Reset"):
+            return refusal(503, "Base.1.12.ServiceTemporarilyUnavailable", "The service is starting.")
+        return off(method, target, headers)
+
+    server.bmc.intercept = intercept
+    return server
+
+
+def power_off_stops_machine_of_starting_bmc(lab: Lab) -> None:
+    for target in "off", "soft-off":
+        server = active_server_with_starting_bmc(lab)
+        lab.cli("node", "power", target, server.name, *WAIT)
+        check(not server.is_on(), f"the machine still runs after `power {target}`")
+
+
+def reboot_without_power_off_waits_for_starting_bmc(lab: Lab) -> None:
+    server = active_server_with_starting_bmc(lab, "--disable-power-off=true")
+    starts = len(server.bmc_starts)
+    lab.cli("node", "power", "reboot", server.name, *WAIT)
+    check(len(server.bmc_starts) == starts + 1, "the machine was not restarted")
+
+
 def deploy_finds_new_cd_drive(lab: Lab) -> None:
     """The drive that the conductor remembers takes only USB sticks now."""
     server = Server(lab).provide()
@@ -146,6 +178,14 @@ def deploy_finds_new_cd_drive(lab: Lab) -> None:
 
 
 def update_fails_if_staged_task_is_lost(lab: Lab) -> None:
+    check_lost_task_fails(lab, reply(404, {}))
+
+
+def update_fails_if_staged_task_is_empty(lab: Lab) -> None:
+    check_lost_task_fails(lab, reply(200, {}))
+
+
+def check_lost_task_fails(lab: Lab, after_restart: Reply) -> None:
     server = Server(lab)
     add_update_service(server)
     staged = [{"MessageId": "Update.1.0.AwaitToActivate", "Message": "Awaiting a reset."}]
@@ -157,7 +197,7 @@ def update_fails_if_staged_task_is_lost(lab: Lab) -> None:
         if response := accept_update(method, target, headers):
             starts_at_update.append(len(server.bmc_starts))
         elif target == TASK and len(server.bmc_starts) > starts_at_update[0]:
-            return reply(404, {})
+            return after_restart
         return response
 
     server.bmc.intercept = intercept
@@ -178,4 +218,7 @@ CASES = [
     undeploy_stops_machine_reported_off,
     reboot_restarts_machine_reported_off,
     update_fails_if_staged_task_is_lost,
+    update_fails_if_staged_task_is_empty,
+    power_off_stops_machine_of_starting_bmc,
+    reboot_without_power_off_waits_for_starting_bmc,
 ]
