@@ -29,6 +29,7 @@ pub mod network;
 pub mod node;
 pub mod operation;
 pub mod plan;
+pub mod plugin_secrets;
 pub mod port;
 pub mod portgroup;
 pub mod preview;

@@ -2,7 +2,7 @@
 //! protocol.
 
 mod record;
-mod secrets;
+
 mod step;
 
 use std::os::unix::fs::PermissionsExt;

@@ -99,7 +99,7 @@ async fn once(
 
     let limit = task.limit.and_then(|limit| limit.try_into().ok()).unwrap_or(LIMIT_DEFAULT);
     let mut result = Map::new();
-    let secrets = super::secrets::of_input(&task.input);
+    let secrets = bessemer_wire::plugin_secrets::of_input(&task.input);
     let process = process.masking(secrets.clone());
     let ended = process
         .finish(input.line, limit, stop, |line| hear(line, &secrets, meter, &mut result))

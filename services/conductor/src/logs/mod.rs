@@ -20,6 +20,7 @@ use bessemer_domain::model::node::Node;
 use bessemer_hardware::Exchange;
 use bessemer_image::permit::masked;
 use bessemer_proto::v1::AgentLogLine;
+use bessemer_wire::mask::MASK;
 use bessemer_wire::redact;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -59,6 +60,8 @@ impl Work {
 struct Current {
     work: Work,
     key: Key,
+    /// The secret arguments of the plan's steps. An agent masks only a step's own output.
+    secrets: Vec<String>,
 }
 
 #[derive(Debug, Default)]
@@ -126,13 +129,25 @@ impl Logs {
         let now = now_micros();
         let at_micros = now.saturating_sub(u64::try_from(age.as_micros()).unwrap_or(0));
         self.with_current(node, |current, index, position| {
-            let text = lines::printable(&redact::text(&masked(text)));
+            let secrets = current.secrets.iter();
+            let text = secrets.fold(text.to_owned(), |text, secret| text.replace(secret, MASK));
+            let text = lines::printable(&redact::text(&masked(&text)));
             let entry = index.0.entry(current.key).or_default();
             let lines = entry.lines.get_or_insert_default();
             lines.push(Line { position, at_micros, source, text });
             entry.bytes = lines.bytes();
             entry.is_unsaved = true;
             entry.written_micros = now;
+        });
+    }
+
+    /// Masks these texts in the later lines of the node's current log.
+    pub(crate) fn hide(&self, node: NodeId, secrets: Vec<String>) {
+        self.with_current(node, |current, _, _| {
+            current.secrets.extend(secrets);
+            // The longest first, because one may contain another.
+            current.secrets.sort_by(|a, b| b.len().cmp(&a.len()).then_with(|| a.cmp(b)));
+            current.secrets.dedup();
         });
     }
 
@@ -144,7 +159,7 @@ impl Logs {
         *position = now_micros().max(*position + 1);
         let is_plan = matches!(work, Work::Plan(_));
         let key = Key { node, since: since.as_micros(), is_plan, first: *position };
-        let new = || Current { work, key };
+        let new = || Current { work, key, secrets: Vec::new() };
         let current = current.entry(node).or_insert_with(new);
         if current.work != work {
             *current = new();

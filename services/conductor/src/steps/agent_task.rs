@@ -9,7 +9,7 @@ use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::task_update::Update;
 use bessemer_proto::v1::{DiskPolicy, StartTask, SyncTask, TaskFailed, TaskUpdate};
-
+use bessemer_wire::plugin_secrets;
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, timeout};
 
@@ -159,6 +159,9 @@ async fn send(
         check_erase_level(task, session)?;
     }
 
+    if let Task::Plugin(task) = &task {
+        context.logs.hide(job.node, plugin_secrets::of_input(&task.input));
+    }
     let start = StartTask {
         task_id: job.task_id(),
         epoch: job.epoch.0,

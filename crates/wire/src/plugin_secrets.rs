@@ -1,19 +1,28 @@
 //! Finds the secret arguments of a step, so that they are masked in whatever its plug-in prints.
 
-use bessemer_wire::mask::is_secret;
 use serde_json::Value;
+
+use crate::mask::is_secret;
 
 /// The gaps of a shorter secret would make the output unreadable, and reveal the secret.
 const SECRET_BYTES_MIN: usize = 4;
 
-/// Each line of each secret in the plug-in's input, also as JSON escapes it. The longest come
-/// first, because one may contain another.
-pub(super) fn of_input(input: &str) -> Vec<String> {
+/// A shorter part of a secret may be an ordinary word.
+const PART_BYTES_MIN: usize = 6;
+
+/// Each line of each secret in the plug-in's input, also as JSON escapes it, and the parts that no
+/// quoting changes. The longest come first, because one may contain another.
+#[must_use]
+pub fn of_input(input: &str) -> Vec<String> {
     let secrets = below(&serde_json::from_str(input).unwrap_or_default(), false);
     let lines = secrets.iter().flat_map(|it| it.lines()).map(str::trim);
     let escaped = |line: &str| Value::from(line).to_string().trim_matches('"').to_owned();
     let lines = lines.filter(|it| it.len() >= SECRET_BYTES_MIN);
-    let mut forms: Vec<_> = lines.flat_map(|it| [it.to_owned(), escaped(it)]).collect();
+    let is_quoted = |it: char| !it.is_ascii_alphanumeric() && !"-._".contains(it);
+    let parts =
+        lines.clone().flat_map(|it| it.split(is_quoted)).filter(|it| it.len() >= PART_BYTES_MIN);
+    let whole = lines.flat_map(|it| [it.to_owned(), escaped(it)]);
+    let mut forms: Vec<_> = whole.chain(parts.map(str::to_owned)).collect();
     forms.sort_by_key(|it| std::cmp::Reverse(it.len()));
     forms
 }
@@ -33,15 +42,11 @@ fn below(value: &Value, is_hidden: bool) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_process::masked;
-
     use super::*;
 
     #[test]
-    fn secret_is_masked_as_given_and_as_json() {
-        let input = r#"{"args": {"user": "admin", "nested": {"password": "a\"bcd"}}}"#;
-        let secrets = of_input(input);
-        assert_eq!(masked(b"admin a\"bcd", &secrets), "admin ******");
-        assert!(!masked(input.as_bytes(), &secrets).contains("bcd"));
+    fn secret_is_found_as_given_as_json_and_in_parts() {
+        let input = r#"{"args": {"user": "admin", "nested": {"password": "a\"bc-Hunter"}}}"#;
+        assert_eq!(of_input(input), [r#"a\"bc-Hunter"#, r#"a"bc-Hunter"#, "bc-Hunter"]);
     }
 }
