@@ -24,7 +24,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) struct RemoteBoot {
     /// The address that has fetched the boot script.
     pub(super) client: Option<IpAddr>,
-    reported_at: Option<Instant>,
+    /// The latest report of a download.
+    reported: Option<(Instant, String)>,
 }
 
 impl Boots {
@@ -51,13 +52,18 @@ impl Boots {
     }
 
     /// Tells a member how far a download has come, unless one was told just now.
-    pub(super) fn report_download(&self, node: NodeId, name: &str, offset: u64) {
+    pub(super) fn report_download(&self, node: NodeId, name: &str, (end, size): (u64, u64)) {
+        // In coarse steps, so that the rounds of a boot loop repeat each other.
+        let percent = (end * 10).checked_div(size).unwrap_or_default() * 10;
+        let text = format!("{name} up to {percent}%");
         let mut remote = self.remote();
-        let reported_at = &mut remote.entry(node).or_default().reported_at;
-        if reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
-            *reported_at = Some(Instant::now());
-            let text = format!("{name} up to byte {offset}");
+        let reported = &mut remote.entry(node).or_default().reported;
+        let is_due = |(at, before): &(Instant, String)| {
+            at.elapsed() >= REPORT_INTERVAL || (end == size && *before != text)
+        };
+        if reported.as_ref().is_none_or(is_due) {
             self.report(Contact::new(contacts::DOWNLOAD, None, &node.to_string(), &text));
+            *reported = Some((Instant::now(), text));
         }
     }
 

@@ -43,11 +43,11 @@ impl File {
         }
     }
 
-    const fn name(self) -> &'static str {
+    const fn name(self) -> Option<&'static str> {
         match self {
-            Self::Iso => "the ISO",
-            Self::Ramdisk => "the ramdisk",
-            Self::Other => "a boot file",
+            Self::Iso => Some("the ISO"),
+            Self::Ramdisk => Some("the ramdisk"),
+            Self::Other => None,
         }
     }
 
@@ -106,9 +106,10 @@ pub(crate) async fn observe_downloads(
     if let Some(length) = response.body().size_hint().exact() {
         response.headers_mut().entry(CONTENT_LENGTH).or_insert_with(|| length.into());
     }
+    let size = size_of(&response);
     response.map(|body| {
         let count = move |chunk: &bytes::Bytes| {
-            boots.note_bytes(&nodes, (file, offset), chunk.len() as u64);
+            boots.note_bytes(&nodes, (file, offset), chunk.len() as u64, size);
             offset += chunk.len() as u64;
         };
         Body::from_stream(body.into_data_stream().inspect_ok(count))
@@ -131,13 +132,16 @@ impl Boots {
         self.report(script);
     }
 
-    fn note_bytes(&self, nodes: &[NodeId], (file, offset): (File, u64), bytes: u64) {
+    fn note_bytes(&self, nodes: &[NodeId], (file, offset): (File, u64), bytes: u64, size: u64) {
         let mut by_node = self.lock();
         for node in nodes {
-            let Some(boot) = by_node.get_mut(node) else {
-                self.report_download(*node, file.name(), offset + bytes);
-                continue;
-            };
+            // A record that no step waits on may be left from before the node moved.
+            if let Some(name) = file.name()
+                && by_node.get(node).is_none_or(|it| !it.is_awaited)
+            {
+                self.report_download(*node, name, (offset + bytes, size));
+            }
+            let Some(boot) = by_node.get_mut(node) else { continue };
             file.download(&mut boot.evidence).into_iter().for_each(|it| it.bytes += bytes);
             boot.note_sign((file, offset));
         }

@@ -87,7 +87,9 @@ impl Evidence {
     pub(crate) fn add_contacts(&mut self, found: Vec<Contact>, is_shared: bool) {
         let (downloads, found): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|it| it.kind == contacts::DOWNLOAD);
-        let download = downloads.into_iter().next().map(|it| it.text);
+        // This conductor reports its own downloads too, until a step waits for the boot.
+        let is_remote = self.iso.is_none() && self.ramdisk.is_none();
+        let download = downloads.into_iter().next().filter(|_| is_remote).map(|it| it.text);
         self.remote_download = download.or_else(|| self.remote_download.take());
         let (scripts, refusals): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|it| it.kind == contacts::SCRIPT);
@@ -251,7 +253,8 @@ impl Evidence {
     }
 
     fn cause_after_delivery(&self) -> String {
-        let is_delivered = self.iso.iter().chain(&self.ramdisk).any(Download::is_enough_to_boot);
+        let is_delivered = self.iso.iter().chain(&self.ramdisk).any(Download::is_enough_to_boot)
+            || self.remote_download.as_ref().is_some_and(|it| it.ends_with(" 100%"));
         match &self.route {
             _ if self.is_iso_copied => format!(
                 "the BMC copied the ISO before the start, and the machine did not boot it or has no \

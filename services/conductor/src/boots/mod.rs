@@ -33,6 +33,8 @@ pub(crate) struct Boot {
     pub(crate) evidence: Evidence,
     pub(crate) started_at: Instant,
     pub(crate) progress_at: Instant,
+    /// Whether a step of this conductor waits for it.
+    pub(crate) is_awaited: bool,
     /// The latest stage that the BMC has shown.
     pub(crate) stage: Option<String>,
     /// The number of times that each sign was seen, by its hash.
@@ -42,7 +44,14 @@ pub(crate) struct Boot {
 impl Boot {
     fn new(evidence: Evidence) -> Self {
         let now = Instant::now();
-        Self { evidence, started_at: now, progress_at: now, stage: None, signs: HashMap::new() }
+        Self {
+            evidence,
+            started_at: now,
+            progress_at: now,
+            is_awaited: false,
+            stage: None,
+            signs: HashMap::new(),
+        }
     }
 
     /// Notes a stage, or a piece of a file. It counts as progress unless it has often been seen.

@@ -157,7 +157,10 @@ pub(super) async fn watch<T>(
     let failures = job.failed_boots.load(Ordering::Relaxed);
     let limit = BootTime::of(context, job)?.after(failures);
     let _watching = Watching(context, job);
-    context.boots.with(job.node, |boot| boot.progress_at = Instant::now());
+    context.boots.with(job.node, |boot| {
+        boot.progress_at = Instant::now();
+        boot.is_awaited = true;
+    });
     let mut stalled = Box::pin(until_stalled(context, job, limit));
     let evidence = tokio::select! {
         biased;
@@ -238,7 +241,10 @@ async fn read_machine(context: &Context, job: &Job, is_last: bool) -> Result<Rea
     let status = bmc.boot_status().await;
     let uses_medium = is_last && status.is_ok() && node.spec.boot_interface().is_virtual_media();
     let has_medium = if uses_medium { bmc.has_medium().await.ok().flatten() } else { None };
+    // A BMC that has restarted shows no stage until the firmware reports the next one.
+    let had_stage = context.boots.with(job.node, |boot| boot.stage.is_some());
     let reading = match &status {
+        Ok(status) if had_stage && status.stage.is_none() => Reading::Unreadable,
         Err(error) if error.is_retryable() => Reading::Unreadable,
         Err(error) if error.is_login_rejected() => Reading::Rejected(node.spec.driver_info.clone()),
         Ok(_) | Err(_) => Reading::Answered,
