@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::operation::{Ending, Operation, OperationKind};
+use bessemer_domain::model::operation::{Operation, OperationKind};
 use bessemer_domain::{Invalid, State, Timestamp};
 use bessemer_proto::{message, v1};
 use bessemer_wire::{Failure, time};
@@ -63,10 +63,10 @@ impl Api {
         if named.is_none() && cursor.during.is_none() {
             let answers = self.read_logs(&state, &read, &cursor).await;
             let latest = answers.into_iter().filter_map(|(_, answer)| answer.ok()?.latest);
-            // The conductor that has the log of a failure may be offline.
-            let failures = state.operations().of(node).filter(|it| has_steps(it) && has_failed(it));
-            let failures = failures.map(|it| it.started_at);
-            cursor.during = latest.map(|it| time::from_proto(&it)).chain(failures).max();
+            // The conductor that has the latest log may be offline, or have lost it.
+            let recorded = state.operations().of(node).filter(|it| has_steps(it) && took_time(it));
+            let recorded = recorded.map(|it| it.started_at);
+            cursor.during = latest.map(|it| time::from_proto(&it)).chain(recorded).max();
         }
         let operation = named.or_else(|| operation_at(&state, node, cursor.during?));
         let since = operation.map(|it| it.started_at).or(cursor.during);
@@ -87,7 +87,9 @@ impl Api {
                 Err(failure) => logs.missing.push(format!("{conductor}: {failure}")),
             }
         }
-        let group = state.node(node).map(|it| &it.spec.conductor_group);
+        // Without any line, the node may have been in another group.
+        let is_found = !logs.lines.is_empty() || !request.cursor.is_empty();
+        let group = state.node(node).filter(|_| is_found).map(|it| &it.spec.conductor_group);
         let offline = state.conductors().filter(|it| {
             let is_of_group = group.is_none_or(|group| *group == it.registration.conductor_group);
             !it.online && is_of_group && since.is_none_or(|at| it.since >= at)
@@ -152,8 +154,9 @@ const fn has_steps(operation: &Operation) -> bool {
     !matches!(operation.order.kind, OperationKind::Power { .. } | OperationKind::Management(_))
 }
 
-fn has_failed(operation: &Operation) -> bool {
-    operation.end.as_ref().is_some_and(|end| end.result.state == Ending::Failed)
+/// A verb that needs no step ends with the command that starts it.
+fn took_time(operation: &Operation) -> bool {
+    operation.end.as_ref().is_none_or(|end| end.at > operation.started_at)
 }
 
 /// An operation that has failed is followed by a power-off, whose requests are part of its log.
