@@ -216,7 +216,7 @@ fn file_settings(
     options: &Options,
 ) -> Result<BTreeMap<String, String>, StartError> {
     options.file_settings(config).map_err(|invalid| StartError::Config {
-        field: "raft",
+        field: if invalid.field == "boot_seconds" { "boot_seconds" } else { "raft" },
         reason: format!("is invalid: {invalid}"),
     })
 }
