@@ -36,7 +36,7 @@ pub(super) enum State {
     /// The job at this path does the work.
     Continued(String),
     Done,
-    /// It has ended without a word of success.
+    /// It has ended, but confirms no update.
     Unconfirmed,
     Failed(String),
 }
@@ -155,8 +155,15 @@ async fn read(service: &Service, path: &str) -> Result<Option<State>, HardwareEr
     Ok(Some(match state_of(&body) {
         State::Failed(_) if answer.mentions(&UNCHANGED_MESSAGES) => State::Done,
         State::Done if state_name(&body).is_none() && !is_success => State::Unconfirmed,
+        State::Done if is_of_another_action(&body) => State::Unconfirmed,
         state => state,
     }))
+}
+
+/// Whether a task is not of an update. A BMC that has restarted gives out its numbers again.
+fn is_of_another_action(body: &Value) -> bool {
+    let target = body["Payload"]["TargetUri"].as_str().map(str::to_ascii_lowercase);
+    target.is_some_and(|it| !["update", "firmware", "upload"].iter().any(|word| it.contains(word)))
 }
 
 /// Whether the collection still lists a task that is not served.
