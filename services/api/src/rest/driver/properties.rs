@@ -42,6 +42,9 @@ const REDFISH: &[Property] = &[
     ("redfish_connect_timeout", "Timeout for a connection, in seconds. Optional."),
     ("redfish_request_timeout", "Timeout for a request, in seconds. Optional."),
     ("bmc_profile", "A vendor profile in place of the detected one. Optional."),
+    ("console_ssh_hostkey", "The BMC's public SSH host key, for consoles by SSH. Optional."),
+    ("console_ssh_port", "The port for consoles by SSH. Optional."),
+    ("console_ssh_command", "The BMC's command that attaches to the console. Optional."),
     (
         "deploy_iso",
         "URL of the ISO with the deploy ramdisk, in place of the conductor's. Optional.",
