@@ -203,6 +203,10 @@ mod tests {
                 let mut table: Table = required.parse().unwrap();
                 insert(&mut table, row[3], converted(sample, row[4]).unwrap());
                 let error = match file {
+                    "api" if row[3] == "boot_seconds" => {
+                        table.retain(|key, _| key == row[3]);
+                        table.try_into::<bessemer_api::Options>().err()
+                    }
                     "api" => table.try_into::<bessemer_api::Config>().err(),
                     "conductor" => table.try_into::<bessemer_conductor::Config>().err(),
                     _ => table.try_into::<bessemer_image_cache::Config>().err(),

@@ -86,7 +86,10 @@ async fn redfish_says_where_the_console_is() {
     hears(&mut console.line, "login: ").await;
     end(console).await;
     for (told, offered) in [
-        (json!({"SSH": {"ServiceEnabled": true}, "IPMI": {"ServiceEnabled": false}}), "SSH"),
+        (
+            json!({"SSH": {"ServiceEnabled": true}, "IPMI": {"ServiceEnabled": false}}),
+            "SSH; for SSH, set driver_info.console_ssh_command to the BMC's attach command",
+        ),
         (Value::Null, "no serial console"),
     ] {
         let refused = open(told, false).await.unwrap_err();

@@ -98,15 +98,15 @@ async fn a_power_supply_that_is_stuck_is_an_error_although_the_bmc_took_the_orde
     let server = Server::start();
     server.service().is_stuck = true;
     // The clock also runs fast while a request is under way.
-    let timeouts = json!({"redfish_connect_timeout": 3600, "redfish_request_timeout": 3600});
+    let timeouts = json!({"redfish_connect_timeout": 600, "redfish_request_timeout": 600});
     let machine = server.machine_with(&Redfish::new(None), timeouts);
     let started = time::Instant::now();
     tokio::spawn(speed_up_clock());
     let error = machine.power_on(&unclaimed).await.unwrap_err();
-    assert!(started.elapsed() >= Duration::from_secs(60));
+    assert!(started.elapsed() >= Duration::from_secs(600));
     assert!(error.is_retryable());
     let bmc = &server.address;
-    let expected = format!("BMC {bmc}: {RESET}: accepted, but 60 s later PowerState is not On");
+    let expected = format!("BMC {bmc}: {RESET}: accepted, but 600 s later PowerState is not On");
     assert_eq!(error.to_string(), expected);
 }
 
@@ -217,7 +217,9 @@ async fn a_wrong_password_is_tried_once_and_shown_never() {
     assert!(!error.is_retryable());
     assert_eq!(server.orders().len(), 1);
     let shown = format!("{error} {error:?} {machine:?} {redfish:?}");
-    assert!(shown.contains("): wrong password \"******\""), "{shown}");
+    assert!(error.is_login_rejected(), "{shown}");
+    // The BMC's text repeats the password, and a mask would show its place.
+    assert!(!shown.contains("wrong password"), "{shown}");
     assert!(!shown.contains("hunter2"), "{shown}");
 }
 

@@ -429,7 +429,11 @@ mod tests {
         Node {
             metadata: Some(Metadata { name: name.into(), ..Metadata::default() }),
             spec: Some(NodeSpec { driver: "fake".into(), ..NodeSpec::default() }),
-            status: Some(NodeStatus { provision_state: state.into(), ..NodeStatus::default() }),
+            status: Some(NodeStatus {
+                provision_state: state.into(),
+                failed: state.ends_with("failed"),
+                ..NodeStatus::default()
+            }),
             ..Node::default()
         }
     }
@@ -583,7 +587,7 @@ mod tests {
                 |seen| {
                     seen.nodes = (1..=5).map(|n| node(&format!("n{n}"), "deploy failed")).collect()
                 },
-                vec![(Warning, "5 `deploy failed`: n1, n2, n3, …")],
+                vec![(Warning, "5 in `deploy failed` with an error: n1, n2, n3, …")],
             ),
             (
                 |seen| {

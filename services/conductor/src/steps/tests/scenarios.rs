@@ -144,9 +144,13 @@ pub(super) fn stage() -> Scenario {
 }
 
 pub(super) fn direct() -> Scenario {
+    direct_with_boot_timeout(600)
+}
+
+pub(super) fn direct_with_boot_timeout(seconds: u32) -> Scenario {
     let mut spec = image();
     spec.config_drive = serde_json::from_value(json!({"meta_data": {}})).unwrap();
-    spec.boot_timeout_seconds = Some(600);
+    spec.boot_timeout_seconds = Some(seconds);
     let capabilities = ("capabilities".to_owned(), "boot_mode:uefi,secure_boot:true".into());
     available().with(|spec| spec.properties.extend([capabilities])).then(Verb::Deploy(spec))
 }

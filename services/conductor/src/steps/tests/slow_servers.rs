@@ -10,7 +10,8 @@ use super::{scenarios, site};
 
 /// Deploys with these keys in `driver_info`. Returns the node, and the minutes of each power-on.
 async fn deploy(keys: &[(&str, u32)], prepare: impl FnOnce(&mut Hardware)) -> (Node, Vec<u64>) {
-    let mut scenario = scenarios::direct();
+    // The default of `--wait-for-boot`, which follows the time for a boot.
+    let mut scenario = scenarios::direct_with_boot_timeout(1800);
     scenario
         .spec
         .driver_info
