@@ -15,8 +15,8 @@ use bessemer_hardware::{
     Update, Upkeep, Volume, WantedVolume,
 };
 
+use super::false_off;
 use super::identity::{self, BmcError, Permit, Unidentified};
-use super::stop;
 use super::storage::Protected;
 use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
@@ -30,6 +30,15 @@ pub(crate) trait Drivers: Send + Sync {
         own: &ConductorId,
         epoch: Epoch,
     ) -> Result<Box<dyn hardware::Bmc>, HardwareError>;
+}
+
+/// What is known of the medium in a virtual drive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Medium {
+    /// An agent was booted from it just now. Some BMCs do not show its URL as it was given.
+    Own,
+    /// An operator may have mounted it since.
+    Unknown,
 }
 
 /// The only way to the BMC of a node.
@@ -218,7 +227,7 @@ impl Bmc<'_> {
 
     /// Boots the machine after [`Self::power_off`] or [`Self::shut_down`]: by a reset, if those left it running.
     pub(crate) async fn start(&self, gracefully: bool) -> Result<(), BmcError> {
-        if !self.stays_on() || !stop::is_running(self).await? {
+        if !self.stays_on() || !self.is_running().await? {
             return self.power_on().await;
         }
         let permit = self.power_permit().await?;
@@ -232,6 +241,11 @@ impl Bmc<'_> {
     /// Whether the machine is on. Changes nothing, so anybody may ask.
     pub(crate) async fn is_on(&self) -> Result<bool, HardwareError> {
         self.machine.is_on().await
+    }
+
+    /// See [`false_off::is_running`].
+    pub(crate) async fn is_running(&self) -> Result<bool, HardwareError> {
+        false_off::is_running(&*self.machine, self.node()).await
     }
 
     pub(crate) async fn set_boot_device(&self, device: BootDevice) -> Result<(), BmcError> {
@@ -308,16 +322,16 @@ impl Bmc<'_> {
         let permit = self.power_permit().await?;
         // Without an identity, a machine that only seems off may be another one.
         if !permit.is_confirmed() {
-            stop::is_running(self).await?;
+            self.is_running().await?;
             return Box::pin(self.power_off()).await;
         }
         self.note_refusal(is_first, self.machine.force_off(&|| permit.entitled()).await).await
     }
 
-    pub(super) async fn eject_media(&self, medium: stop::Medium) -> Result<(), BmcError> {
+    pub(super) async fn eject_media(&self, medium: Medium) -> Result<(), BmcError> {
         let permit = self.permit_for(Unidentified::AcceptedIfOff).await?;
         // The URLs that conductors serve for a node contain its id.
-        let mark = (medium == stop::Medium::Unknown).then(|| self.node.to_string());
+        let mark = (medium == Medium::Unknown).then(|| self.node.to_string());
         Ok(self.machine.eject_media(mark.as_deref(), &|| permit.entitled()).await?)
     }
 
@@ -330,7 +344,7 @@ impl Bmc<'_> {
         if self.stays_on() {
             return Ok(());
         }
-        stop::is_running(self).await?;
+        self.is_running().await?;
         let permit = self.power_permit().await?;
         Ok(self.machine.shut_down(&|| permit.entitled()).await?)
     }

@@ -3,6 +3,7 @@
 pub(crate) mod boot_source;
 pub(crate) mod consoles;
 pub(crate) mod drivers;
+pub(crate) mod false_off;
 pub(crate) mod gate;
 pub(crate) mod hidden;
 pub(crate) mod identity;

@@ -169,7 +169,7 @@ async fn change_power(
     let bmc = control.gate.bmc(node, epoch)?.within(scope);
     let (medium, may_run) = control.gate.cluster.replica.look(|state| {
         let Some(node) = state.node(node) else { return (None, false) };
-        (stop::medium_to_eject(state, node), stop::may_run(node))
+        (stop::medium_to_eject(state, node), super::false_off::may_run(node))
     });
     match target {
         PowerTarget::On => {}

@@ -12,7 +12,7 @@ use crate::bmc::management;
 use crate::bmc::power::{self, PowerControl};
 use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
-use crate::steps::{self, Job};
+use crate::steps;
 use crate::traces::step_span;
 
 /// Pause before work that ended without changing the state is begun again; only trouble gets here.
@@ -32,13 +32,13 @@ pub(super) async fn perform(workers: &Workers, node: NodeId, effect: Effect) {
         Effect::Claim => claim(cluster, node).await,
         Effect::Release { epoch } => release(cluster, node, Epoch(epoch)).await,
         Effect::RunStep { epoch, plan, index, step } => {
-            let mut job = Job::new(node, Epoch(epoch), plan, index, step, &workers.steps);
+            let mut job = workers.steps.job(node, Epoch(epoch), plan, index, step);
 
             job.trace = cluster.replica.look(|it| step_span(it.node(node)?)).unwrap_or(job.trace);
             steps::run(&workers.steps, &job).await;
         }
         Effect::MoveNetwork { epoch, id, network } => {
-            let job = Job::new(node, Epoch(epoch), id, 0, Step::switch_to(network), &workers.steps);
+            let job = workers.steps.job(node, Epoch(epoch), id, 0, Step::switch_to(network));
             steps::run_outside_plan(&workers.steps, &job).await;
         }
         Effect::SetPower { epoch, target, requested_at, until, boot_device } => {

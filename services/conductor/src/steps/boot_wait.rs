@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bessemer_domain::Reason;
 use bessemer_domain::model::node::{JsonMap, Node};
-use bessemer_domain::model::site::settings;
 
 use bessemer_runtime::chain;
 use tokio::time::{Instant, sleep};
 
-use super::context::{Context, bmc, node_of, read};
+use super::boot_time::BootTime;
+use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
 use super::{deadline, machine, read_back};
 use crate::boots::Evidence;
@@ -27,48 +27,6 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// The interval in which the node shows what this conductor has served.
 const SHOW_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A conductor's file can have any number, and a deadline cannot.
-const BOOT_TIME_MAX: Duration = Duration::from_hours(365 * 24);
-
-/// The time that a boot may take without progress.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct BootTime {
-    pub(super) first: Duration,
-    /// The setting that it comes from.
-    setting: &'static str,
-    is_of_conductor: bool,
-}
-
-impl BootTime {
-    pub(super) fn of(context: &Context, job: &Job) -> Result<Self, Failure> {
-        let (of_node, of_site) = read(context, job, |state, node| {
-            let is_set = state.site().settings.contains_key(settings::BOOT_SECONDS.name);
-            (node.spec.boot_time(), state.site().setting(settings::BOOT_SECONDS).filter(|_| is_set))
-        })?;
-        let own = &context.settings.limits;
-        let (first, setting, is_of_conductor) = match (of_node?, of_site) {
-            (Some(time), _) => (time, "driver_info.boot_seconds", false),
-            (None, Some(seconds)) => (Duration::from_secs(seconds), SITE_SETTING, false),
-            (None, None) if is_default(own) => (own.boot(), SITE_SETTING, false),
-            (None, None) => {
-                (own.boot().min(BOOT_TIME_MAX), "the conductor's agent.boot_seconds", true)
-            }
-        };
-        Ok(Self { first, setting, is_of_conductor })
-    }
-
-    /// Each retry waits half as long again as the try before.
-    fn after(self, failures: u32) -> Duration {
-        (0..failures).fold(self.first, |time, _| (time * 3 / 2).max(Duration::from_secs(1)))
-    }
-}
-
-const SITE_SETTING: &str = "the site setting boot_seconds";
-
-fn is_default(limits: &AgentLimits) -> bool {
-    limits.boot_seconds == AgentLimits::default().boot_seconds
-}
 
 /// Moves the step's deadline, so that it has time for a boot and then for `work`.
 pub(super) async fn allow_boot(

@@ -12,7 +12,6 @@ use bessemer_hardware::StagedTask;
 use super::context::{Context, bmc};
 use super::job::{Failure, Job, Trouble};
 use crate::bmc::gate::Bmc;
-use crate::bmc::stop;
 
 /// If the machine is on after this checkpoint, this step has started it.
 pub(super) const RESTART: &str = "restart";
@@ -109,7 +108,7 @@ pub(super) async fn staged<T: IntoIterator<Item = StagedTask>>(
 /// Starts the machine after it was powered off, or resets one that has `disable_power_off`.
 pub(super) async fn start(context: &Context, job: &Job, bmc: &Bmc<'_>) -> Result<(), Trouble> {
     // The power state shows a successor whether a power-on was sent, but not whether a reset was.
-    if bmc.stays_on() && stop::is_running(bmc).await? {
+    if bmc.stays_on() && bmc.is_running().await? {
         bmc.start(false).await?;
         Ok(record(context, job, RESTART, Vec::new()).await?)
     } else {

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use bessemer_domain::model::node::{Deployment, Node, Plan, PlanKind};
+use bessemer_domain::model::ids::{NodeId, PlanId};
+use bessemer_domain::model::node::{Deployment, Node, Plan, PlanKind, Step};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::queries::effects::{Begun, begun};
 use bessemer_domain::queries::readiness::Ramdisks;
@@ -20,6 +21,7 @@ use crate::bmc::consoles::Consoles;
 use crate::bmc::gate::{Bmc, Gate};
 use crate::boots::Boots;
 use crate::cluster::Cluster;
+use crate::cluster::epoch::Epoch;
 use crate::config::{
     AgentLimits, AnacondaConfig, AnsibleConfig, FastTrackConfig, InspectionConfig,
 };
@@ -115,4 +117,17 @@ pub(super) async fn observe(
 ) -> Result<(), Failure> {
     let recorded = context.cluster.observe(job.node, job.epoch, observation).await;
     recorded.map_err(|rejection| Failure::new(Reason::ClaimLost, rejection.to_string()))
+}
+
+impl Context {
+    pub(crate) fn job(
+        &self,
+        node: NodeId,
+        epoch: Epoch,
+        plan: PlanId,
+        index: usize,
+        step: Step,
+    ) -> Job {
+        Job::new(node, epoch, plan, index, step, self.progress.clone(), self.logs.clone())
+    }
 }

@@ -1,7 +1,7 @@
 //! A step's deadline. It moves when the step boots the machine, and while a slow BMC responds.
 
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
 use std::time::Duration;
 
 use bessemer_domain::FeatureLevel;
@@ -11,54 +11,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::context::{Context, observe, try_bmc};
 use super::job::Job;
+use super::step_times::Times;
 
 /// A step waits for at most this many request timeouts of successful requests beyond its limit.
 const SLOW_REQUESTS_MAX: u32 = 30;
 
 /// A shorter extension is not worth an event.
 const EXTENSION_MIN: Duration = Duration::from_secs(5);
-
-#[derive(Debug, Default)]
-struct Times {
-    started_at: Option<Instant>,
-    until: Option<Instant>,
-    extension: Duration,
-    /// The time that the BMC took for successful requests.
-    bmc_time: Duration,
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Deadline(Mutex<Times>);
-
-impl Deadline {
-    pub(super) fn note_bmc_time(&self, elapsed: Duration) {
-        self.lock().bmc_time += elapsed;
-    }
-
-    /// The time that this conductor has spent on the step.
-    pub(super) fn elapsed(&self) -> Duration {
-        self.lock().started_at.map(|at| at.elapsed()).unwrap_or_default()
-    }
-
-    pub(super) fn left(&self) -> Duration {
-        self.lock()
-            .until
-            .map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()))
-    }
-
-    pub(super) fn bmc_time(&self) -> Duration {
-        self.lock().bmc_time
-    }
-
-    /// The time that was added to the step's limit.
-    pub(super) fn extension(&self) -> Duration {
-        self.lock().extension
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Times> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// Runs `work` for `left`, and for whatever is added to that. `None` if the time is over.
 pub(super) async fn within<T>(

@@ -9,8 +9,9 @@ use super::boot_settings::{self, Booting};
 use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job, Trouble};
 use super::{checkpoint, next_boot, read_back};
+use crate::bmc::gate::Medium;
 use crate::bmc::identity::BmcError;
-use crate::bmc::stop;
+use crate::bmc::{false_off, stop};
 
 impl From<HardwareError> for Trouble {
     fn from(error: HardwareError) -> Self {
@@ -43,20 +44,20 @@ impl From<BmcError> for Trouble {
 pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
     stop_machine(context, job).await?;
-    let is_on = bmc.stays_on() && job.persist(|| stop::is_running(&bmc)).await?;
+    let is_on = bmc.stays_on() && job.persist(|| bmc.is_running()).await?;
     Ok(StepResult::Power(if is_on { PowerState::On } else { PowerState::Off }))
 }
 
 /// Powers the machine off, unless it has `disable_power_off`, and ends its agent's session.
 pub(super) async fn stop_machine(context: &Context, job: &Job) -> Result<(), Failure> {
     let bmc = bmc(context, job)?;
-    let may_run = stop::may_run(&node_of(context, job)?);
+    let may_run = false_off::may_run(&node_of(context, job)?);
     job.persist(|| Box::pin(stop::power_off(&bmc, &*context.agents, job.node, may_run))).await
 }
 
 /// Ejects the medium of a machine that was stopped. A failure becomes a note of the step.
 pub(super) async fn eject(context: &Context, job: &Job) -> Result<(), Failure> {
-    match Box::pin(stop::eject(&bmc(context, job)?, stop::Medium::Own)).await {
+    match Box::pin(stop::eject(&bmc(context, job)?, Medium::Own)).await {
         Ok(()) => Ok(()),
         Err(cause) => read_back::not_verified(context, job, &cause).await,
     }

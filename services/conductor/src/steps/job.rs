@@ -13,8 +13,7 @@ use bessemer_image::permit::masked;
 use bessemer_runtime::trace::Trace;
 use tokio::time::Instant;
 
-use super::context::Context;
-use super::deadline::Deadline;
+use super::step_times::Deadline;
 use crate::cluster::epoch::Epoch;
 use crate::logs::{Logs, Source};
 use crate::progress::ProgressBoard;
@@ -98,10 +97,9 @@ impl Job {
         plan: PlanId,
         index: usize,
         step: Step,
-        context: &Context,
+        board: ProgressBoard,
+        logs: Logs,
     ) -> Self {
-        let board = context.progress.clone();
-        let logs = context.logs.clone();
         let deadline = Arc::new(Deadline::default());
         let scope = Scope::default().observed_by({
             let logs = logs.clone();

@@ -7,6 +7,7 @@ mod before_erase;
 mod boot_agent;
 mod boot_check;
 mod boot_settings;
+mod boot_time;
 mod boot_wait;
 mod cached_file;
 mod checkpoint;
@@ -44,6 +45,7 @@ mod root_disk;
 mod run;
 mod stall;
 mod standby;
+mod step_times;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -54,7 +56,6 @@ mod verify;
 mod volumes;
 
 pub(crate) use context::{Context, Settings};
-pub(crate) use job::Job;
 pub(crate) use network::run_outside_plan;
 pub(crate) use programs::HostPrograms;
 pub(crate) use run::run;

@@ -7,7 +7,7 @@ use bessemer_domain::model::observation::Observation;
 use bessemer_image::permit::masked;
 use tokio::time::Instant;
 
-use super::boot_wait::BootTime;
+use super::boot_time::BootTime;
 use super::context::{Context, node_of, observe};
 use super::job::{Failure, Job, Trouble};
 use super::{checkpoint, deadline};

@@ -23,7 +23,7 @@ use crate::cluster::epoch::Epoch;
 use crate::cluster::replica::Replica;
 use crate::cluster::{Cluster, Identity};
 use crate::logs::{Logs, SavedLogs};
-use crate::steps::{self, Context, Job};
+use crate::steps::{self, Context};
 
 /// The time between an interruption and the takeover.
 const LEASE: Duration = Duration::from_secs(10);
@@ -146,7 +146,7 @@ pub(super) async fn work(world: &World, context: &Context) {
             }
             Some(Effect::RunStep { epoch, plan, index, step }) => {
                 world.log().step = Some((world.node().plan.unwrap().kind, step.clone()));
-                let job = Job::new(NODE, Epoch(epoch), plan, index, step, context);
+                let job = context.job(NODE, Epoch(epoch), plan, index, step);
                 let run = Box::pin(steps::run(context, &job));
                 if !matches!(job.step, Step::Hold(_)) {
                     run.await;
