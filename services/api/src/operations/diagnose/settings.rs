@@ -22,10 +22,18 @@ pub(super) fn findings(nodes: &[Node], erases_all: bool) -> Vec<Finding> {
         let message = format!("an agent was refused for {}: {conflict}", examples(&labels));
         findings.push(finding(Severity::Problem, "identity", message, ""));
     }
-    let problems = grouped(nodes, |status| &status.problems);
+    let mut problems = grouped(nodes, |status| &status.problems);
     let mut warnings = grouped(nodes, |status| &status.warnings);
     // A duplicate has one text as its warning and as its problem.
     warnings.retain(|text, labels| problems.get(text) != Some(labels));
+    // A node that has failed of a problem is listed with that cause.
+    for node in nodes {
+        let Some(status) = node.status.as_ref().filter(|it| it.failed) else { continue };
+        for problem in status.problems.iter().filter(|it| status.last_error.contains(*it)) {
+            problems.entry(problem).and_modify(|labels| labels.retain(|it| *it != label(node)));
+        }
+    }
+    problems.retain(|_, labels| !labels.is_empty());
     for (warning, labels) in warnings.iter().take(PROBLEMS_MAX) {
         let message = format!("{}: {warning}", examples(labels));
         findings.push(finding(Severity::Warning, "nodes", message, ""));
