@@ -23,7 +23,9 @@ impl Machine<'_> {
             self.node("set", "--boot-interface ipxe").await;
         }
         self.node("manage", "--wait").await;
-        let image = json!({"component": "bios", "url": format!("{}/bios.bin", self.lab.web.url)});
+        let url = format!("{}/bios.bin", self.lab.web.url);
+        // Without a version, an ignored update looks like one of the installed firmware.
+        let image = json!({"component": "bios", "url": url, "version": "99.0"});
         let step =
             |interface, step, args| json!([{"interface": interface, "step": step, "args": args}]);
         let cleanings = [

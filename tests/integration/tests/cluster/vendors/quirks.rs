@@ -204,7 +204,10 @@ async fn a_flash_that_outlives_its_step_delays_a_power_off() {
     let machine = machine(&lab);
     machine.enroll("--driver-info bmc_apply_timeout=1").await;
     lab.site
-        .fails(&format!("node clean n --wait {}", update(&machine, json!({}))), &["NOT_APPLIED"])
+        .fails(
+            &format!("node clean n --wait {}", update(&machine, json!({"version": "99.0"}))),
+            &["NOT_APPLIED"],
+        )
         .await;
     machine.node("maintenance off", "").await;
     machine.bmc(|bmc| bmc.tree.edit(UPDATES)["Oem"]["Hpe"]["State"] = "Writing".into());
