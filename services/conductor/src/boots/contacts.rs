@@ -13,6 +13,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 
 use super::Boots;
+use super::evidence::RemoteDownload;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -53,9 +54,7 @@ impl Boots {
 
     /// Tells a member how far a download has come, unless one was told just now.
     pub(super) fn report_download(&self, node: NodeId, name: &str, (end, size): (u64, u64)) {
-        // In coarse steps, so that the rounds of a boot loop repeat each other.
-        let percent = (end * 10).checked_div(size).unwrap_or_default() * 10;
-        let text = format!("{name} up to {percent}%");
+        let text = RemoteDownload { name: name.to_owned(), end, size }.to_string();
         let mut remote = self.remote();
         let reported = &mut remote.entry(node).or_default().reported;
         let is_due = |(at, before): &(Instant, String)| {

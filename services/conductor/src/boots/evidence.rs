@@ -1,5 +1,6 @@
 //! The evidence of one boot, and the cause that it suggests if no agent or installer comes of it.
 
+use std::fmt;
 use std::net::IpAddr;
 
 use bessemer_hardware::BootStatus;
@@ -55,6 +56,28 @@ impl Download {
     }
 }
 
+/// The latest piece of a file that another conductor has served.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct RemoteDownload {
+    pub(super) name: String,
+    pub(super) end: u64,
+    pub(super) size: u64,
+}
+
+impl RemoteDownload {
+    fn parse(text: &str) -> Option<Self> {
+        let (name, position) = text.split_once(" up to byte ")?;
+        let (end, size) = position.split_once(" of ")?;
+        Some(Self { name: name.to_owned(), end: end.parse().ok()?, size: size.parse().ok()? })
+    }
+}
+
+impl fmt::Display for RemoteDownload {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} up to byte {} of {}", self.name, self.end, self.size)
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Evidence {
     pub(crate) route: Route,
@@ -72,7 +95,7 @@ pub(crate) struct Evidence {
     pub(super) is_script_of_another_conductor: bool,
     pub(super) ramdisk: Option<Download>,
     /// The latest file that another conductor has served, and how far.
-    pub(crate) remote_download: Option<String>,
+    pub(super) remote_download: Option<RemoteDownload>,
     /// The latest failed handshake or refused lookup, and whether it is known to be this machine's.
     pub(super) refusal: Option<(Contact, bool)>,
     /// The ledger's description of a lookup that matches the wrong or several nodes.
@@ -84,12 +107,16 @@ pub(crate) struct Evidence {
 impl Evidence {
     /// Takes in contacts, which are sorted latest first. With `is_shared`, the node's error is read
     /// by a project, which must not learn of other machines.
-    pub(crate) fn add_contacts(&mut self, found: Vec<Contact>, is_shared: bool) {
+    pub(super) fn add_contacts(&mut self, found: Vec<Contact>, is_shared: bool) {
         let (downloads, found): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|it| it.kind == contacts::DOWNLOAD);
         // This conductor reports its own downloads too, until a step waits for the boot.
         let is_remote = self.iso.is_none() && self.ramdisk.is_none();
-        let download = downloads.into_iter().next().filter(|_| is_remote).map(|it| it.text);
+        let download = downloads
+            .into_iter()
+            .next()
+            .filter(|_| is_remote)
+            .and_then(|it| RemoteDownload::parse(&it.text));
         self.remote_download = download.or_else(|| self.remote_download.take());
         let (scripts, refusals): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|it| it.kind == contacts::SCRIPT);
@@ -112,10 +139,6 @@ impl Evidence {
 
     pub(crate) fn note_power_on(&mut self) {
         self.is_iso_copied = self.iso.as_ref().is_some_and(Download::is_enough_to_boot);
-    }
-
-    pub(crate) const fn has_script(&self) -> bool {
-        self.script.is_some()
     }
 
     /// The observations, in the order of a boot.
@@ -254,7 +277,7 @@ impl Evidence {
 
     fn cause_after_delivery(&self) -> String {
         let is_delivered = self.iso.iter().chain(&self.ramdisk).any(Download::is_enough_to_boot)
-            || self.remote_download.as_ref().is_some_and(|it| it.ends_with(" 100%"));
+            || self.remote_download.as_ref().is_some_and(|it| it.end == it.size);
         match &self.route {
             _ if self.is_iso_copied => format!(
                 "the BMC copied the ISO before the start, and the machine did not boot it or has no \

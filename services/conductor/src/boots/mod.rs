@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
+use bessemer_runtime::contacts::Contact;
 use tokio::time::Instant;
 
 use self::contacts::RemoteBoot;
@@ -39,6 +40,8 @@ pub(crate) struct Boot {
     pub(crate) stage: Option<String>,
     /// The number of times that each sign was seen, by its hash.
     signs: HashMap<u64, u8>,
+    /// The furthest byte that another conductor has served.
+    remote_end_max: u64,
 }
 
 impl Boot {
@@ -51,6 +54,26 @@ impl Boot {
             is_awaited: false,
             stage: None,
             signs: HashMap::new(),
+            remote_end_max: 0,
+        }
+    }
+
+    /// See [`Evidence::add_contacts`]. The files of other conductors count as progress.
+    pub(crate) fn add_contacts(&mut self, contacts: Vec<Contact>, is_shared: bool) {
+        let had_script = self.evidence.script.is_some();
+        let before = self.evidence.remote_download.clone();
+        self.evidence.add_contacts(contacts, is_shared);
+        if !had_script && self.evidence.script.is_some() {
+            self.note_sign("script of another conductor");
+        }
+        let download = self.evidence.remote_download.clone();
+        let Some(download) = download.filter(|it| Some(it) != before.as_ref()) else { return };
+        if download.end > self.remote_end_max {
+            self.remote_end_max = download.end;
+            self.progress_at = Instant::now();
+        } else {
+            // By tenths, because the samples of a boot loop never repeat exactly.
+            self.note_sign((download.name, download.end / download.size.div_ceil(10).max(1)));
         }
     }
 

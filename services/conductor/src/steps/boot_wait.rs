@@ -223,16 +223,6 @@ async fn read_contacts(context: &Context, job: &Job) -> Result<(), Failure> {
     let spec = &node_of(context, job)?.spec;
     let is_shared = !spec.owner.is_empty() || !spec.lessee.is_empty();
     let contacts = context.boots.contacts(job.node).await;
-    context.boots.with(job.node, |boot| {
-        let had_script = boot.evidence.has_script();
-        let download_before = boot.evidence.remote_download.clone();
-        boot.evidence.add_contacts(contacts, is_shared);
-        if boot.evidence.remote_download != download_before {
-            boot.note_sign(boot.evidence.remote_download.clone());
-        }
-        if !had_script && boot.evidence.has_script() {
-            boot.note_sign("script of another conductor");
-        }
-    });
+    context.boots.with(job.node, |boot| boot.add_contacts(contacts, is_shared));
     Ok(())
 }
