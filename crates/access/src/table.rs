@@ -185,6 +185,7 @@ mod tests {
                 ".ImageUploadService",
                 ".ConductorBmcService",
                 ".ConductorConsoleService",
+                ".ConductorLogService",
                 ".PythonAgentRelayService",
             ];
             let is_status = name.ends_with("/GetPeerStatus");

@@ -21,7 +21,7 @@ LINES = {
         r"agent\s.*stderr has \*{6} for http://",
         r"conductor\s.*cannot download http://",
     ],
-    REFUSING: [r"bmc\s.*InsertMedia: 400 .*account \S+:\*{6} may not send .*http://"],
+    REFUSING: [r"bmc\s.*InsertMedia: 400 .*account with password \*{6} may not send .*http://"],
 }
 
 
