@@ -12,7 +12,6 @@ use super::interfaces::{hardware_type, kind};
 use super::raid;
 use crate::operations::instance_info::deploy_interface;
 
-use crate::rest::remedies::for_rest;
 use crate::rest::resource::{Context, Field, Resource};
 use crate::rest::shown::{Links, Shown, optional, text, texts};
 
@@ -131,10 +130,8 @@ const FIELDS: &[F] = &[
 
 /// Clients tell work that was ended on purpose from work that failed by Ironic's word for it.
 fn last_error(node: &Node) -> Shown<'_> {
-    let error = node
-        .last_error
-        .as_ref()
-        .map(|it| for_rest(&it.replace("was ended by `abort`", "was aborted")));
+    let error =
+        node.last_error.as_ref().map(|it| it.replace("was ended by `abort`", "was aborted"));
     let errors = error
         .into_iter()
         .chain(node.management.failure.clone())
