@@ -5,6 +5,7 @@ Every deployment must succeed, because `bessemer apply` always plans to repeat o
 
 import re
 from pathlib import Path
+from subprocess import Popen
 
 from harness import outputs, web
 from harness.cluster import API, BOOT, REST, Cluster, url
@@ -64,15 +65,16 @@ def _apply(cluster: Cluster, manifest: Path) -> None:
     """Applies a manifest while acting as the machines behind IPMI, which have no simulation."""
     command = [str(cluster.programs / "bessemer"), "apply", "-f", str(manifest), "--timeout", "480s"]
     apply = cluster.spawn("apply", command, cluster.client_env)
-    booted: set[str] = set()
+    booted: dict[str, Popen[bytes] | None] = {}
 
     def is_done() -> bool:
         for node in web.request(REST, "GET", "/v1/nodes/detail?driver=ipmi").json()["nodes"]:
             power = cluster.dir / f"power-{node['driver_info']['ipmi_username']}"
             is_on = power.exists() and power.read_text() == "on\n"
             if is_on and node["provision_state"] == "wait call-back" and node["uuid"] not in booted:
-                booted.add(node["uuid"])
-                _boot(cluster, node["uuid"], power)
+                booted[node["uuid"]] = _boot(cluster, node["uuid"], power)
+            elif not is_on and (agent := booted.get(node["uuid"])):
+                agent.kill()
         _report_boot(cluster)
         return apply.poll() is not None
 
@@ -92,17 +94,17 @@ def _report_boot(cluster: Cluster) -> None:
             web.request(BOOT, "POST", path.decode())
 
 
-def _boot(cluster: Cluster, node: str, power: Path) -> None:
-    """Acts as the installer if the conductor expects one, and starts an agent otherwise."""
+def _boot(cluster: Cluster, node: str, power: Path) -> Popen[bytes] | None:
+    """Acts as the installer if the conductor expects one, and returns a new agent otherwise."""
     kickstart = web.request(BOOT, "GET", f"/v1/kickstart/{node}")
     if token := re.search(r'"agent_token": "(\w+)"', kickstart.body.decode()):
         for status in ("start", "end"):
             web.request(BOOT, "POST", f"/v1/heartbeat/{node}", {"agent_token": token[1], "agent_status": status})
         power.write_text("off\n")
-        return
+        return None
     with open(cluster.dir / f"{node}.img", "wb") as disk:
         disk.truncate(2048 * MIB)
     mac = web.request(REST, "GET", f"/v1/nodes/{node}/ports").json()["ports"][0]["address"]
     options = ["--api-url", url(API), "--mac", mac, "--system-uuid", node, "--disk", disk.name]
     directories = ["--state-dir", str(cluster.dir / node), "--steps-dir", str(cluster.dir / "steps.d")]
-    cluster.spawn(node, [str(cluster.programs / "bessemer-agent"), *options, *directories])
+    return cluster.spawn(node, [str(cluster.programs / "bessemer-agent"), *options, *directories])
