@@ -15,6 +15,7 @@ use rustls::{
 };
 
 use super::Fingerprint;
+
 /// The usual check of a handshake parses the certificate, and refuses one of X.509 version 1.
 macro_rules! signatures_by_public_key {
     () => {

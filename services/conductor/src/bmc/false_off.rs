@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::retry;
 
-/// The time for which a restarted BMC may report a running machine as off.
+/// The time for which an `Off` that contradicts the record is doubted.
 const FALSE_OFF_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether the record contradicts a BMC that reports the machine as off. Some do so for a while

@@ -32,7 +32,7 @@ pub(crate) trait Drivers: Send + Sync {
     ) -> Result<Box<dyn hardware::Bmc>, HardwareError>;
 }
 
-/// What is known of the medium in a virtual drive.
+/// The origin of the medium in a virtual drive, as far as the conductor knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Medium {
     /// An agent was booted from it just now. Some BMCs do not show its URL as it was given.
