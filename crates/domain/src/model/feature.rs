@@ -97,6 +97,9 @@ impl FeatureLevel {
     /// From this level, a conductor can move a step's deadline.
     pub const EXTENDS_DEADLINES: Self = Self(7);
 
+    /// From this level, the isolation of tenants is an invariant, and orders record their project.
+    pub const ISOLATES_TENANTS: Self = Self(7);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

@@ -4,7 +4,7 @@ use crate::machine::State;
 use crate::machine::rules::network::{check_cables, check_placement, checked_link, placement};
 use crate::model::Problem;
 use crate::model::network::{Network, neighbour_of};
-use crate::model::node::{Inventory, Node, Step};
+use crate::model::node::{Inventory, Node, ProvisionState, Step};
 
 /// Checks that a machine which is started now cannot run a tenant's system on the wrong network.
 ///
@@ -32,6 +32,23 @@ pub fn check_start(state: &State, node: &Node) -> Result<(), String> {
     };
     let remedy = attachment.failure.as_deref().unwrap_or("power it off first, which moves them");
     Err(format!("the machine is not started, because {finding}: {remedy}"))
+}
+
+/// Whether the next start may boot the agent outside of a service network, so that the disk must be
+/// selected first.
+#[must_use]
+pub fn may_start_agent(state: &State, node: &Node) -> bool {
+    node.spec.separates_tenants()
+        && !node.expects_agent()
+        && state.parts(node.id).agent.boot.is_some()
+}
+
+/// Whether the node has a running system whose networks no move has recorded.
+#[must_use]
+pub fn is_unplaced(state: &State, node: &Node) -> bool {
+    node.spec.separates_tenants()
+        && [ProvisionState::Active, ProvisionState::Rescue].contains(&node.provision.state)
+        && state.attachment(node.id).latest().is_none()
 }
 
 /// Whether a linked port has announced its switch port before, and has not yet in `inventory`.

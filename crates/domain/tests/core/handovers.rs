@@ -34,7 +34,7 @@ fn shows_the_image(world: &World) -> bool {
     serde_json::to_string(&world.state.since_handover(world.node())).unwrap().contains("debian")
 }
 
-fn allocate(world: &mut World, number: u128) -> bool {
+fn allocation_by_blue(number: u128) -> CommandBody {
     let allocation = AllocationId::new(Uuid::from_u128(number));
     let spec = AllocationSpec {
         resource_class: "gold".to_owned(),
@@ -44,8 +44,12 @@ fn allocate(world: &mut World, number: u128) -> bool {
     let mut terms = Terms::default();
     terms.own_nodes_only = true;
     let body = CommandBody::CreateAllocation { allocation, spec: Box::new(spec), node: None };
-    world.expect(body.with_terms(terms, FeatureLevel::SUPPORTED));
-    world.node().allocation == Some(allocation)
+    body.with_terms(terms, FeatureLevel::SUPPORTED)
+}
+
+pub(crate) fn allocate(world: &mut World, number: u128) -> bool {
+    world.expect(allocation_by_blue(number));
+    world.node().allocation == Some(AllocationId::new(Uuid::from_u128(number)))
 }
 
 pub(crate) fn scenario() -> World {

@@ -49,7 +49,7 @@ pub(crate) fn deploy(world: &mut World, spec: DeploymentSpec) {
     world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
 }
 
-fn stage(world: &mut World, spec: DeploymentSpec) -> Outcome {
+pub(crate) fn stage(world: &mut World, spec: DeploymentSpec) -> Outcome {
     world.send(CommandBody::StageImage {
         node: world.subject,
         expected_version: None,

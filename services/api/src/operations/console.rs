@@ -2,10 +2,13 @@
 //! node is theirs.
 
 use std::future::ready;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bessemer_domain::State;
 use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::Node;
+use bessemer_domain::queries::access::Refusal;
 use bessemer_ledger::Ledger;
 use bessemer_proto::v1::console_request::Request as Asked;
 use bessemer_proto::v1::{ConsoleRequest, ConsoleResponse, OpenConsole};
@@ -13,6 +16,7 @@ use bessemer_wire::{Failure, console};
 use futures::stream::{once, try_unfold};
 use futures::{Stream, StreamExt, TryStreamExt};
 use tokio::time::interval;
+use tokio_util::sync::CancellationToken;
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -35,9 +39,7 @@ impl Api {
         let reference: NodeReference = open.node.parse().map_err(Failure::Invalid)?;
         let place = |state: &State| {
             let node = reference.find_for(who.project(), state)?;
-            project::check_released(who.project(), state, node)?;
-            project::check_own_system(who.project(), state, node)?;
-            project::check_cleaned(who.project(), state, node)?;
+            project::check_console(who.project(), state, node)?;
             Ok::<_, Failure>((node.id, conductor_address(state, node)?))
         };
         let (node, address) = self.look(Freshness::Latest, place).await??;
@@ -45,59 +47,77 @@ impl Api {
         let open =
             OpenConsole { node: node.to_string(), actor: who.actor(), is_site_operator, ..open };
         let first = ConsoleRequest { request: Some(Asked::Open(open)) };
-        let project = who.project().map(str::to_owned);
-        let sight = Sight { ledger: self.ledger.clone(), node, project };
-        // That a caller is cut off shows by the end of the answer, but who types on after that is not stopped by it.
-        let rest = requests.take_until(sight.clone().lost());
+        let access = Arc::new(Access {
+            ledger: self.ledger.clone(),
+            node,
+            project: who.project().map(str::to_owned),
+            refusal: OnceLock::new(),
+        });
+        // The end of the responses does not stop a caller that goes on typing.
+        let typist = Arc::clone(&access);
+        let rest = requests.take_while(move |_| ready(typist.allows(project::check_console_input)));
+        let closed = CancellationToken::new();
+        let rest = rest.take_until(closed.clone().cancelled_owned());
         let responses =
             conductors::open_console(&self.transport, address, once(ready(first)).chain(rest))
                 .await?;
 
-        let (stopping, watched) = (self.stopping.clone(), sight.clone());
+        let stopping = self.stopping.clone();
+        let watched = Arc::clone(&access);
+        let closes_input = closed.drop_guard();
         let end = Box::pin(async move {
+            let _closes_input = closes_input;
             tokio::select! {
-                () = watched.lost() => Failure::not_found("node", &node.to_string()),
+                failure = watched.lost() => failure,
                 () = stopping.cancelled() => Failure::Stopping,
             }
         });
         let responses =
-            try_unfold((responses, end, sight), |(mut responses, mut end, sight)| async move {
+            try_unfold((responses, end, access), |(mut responses, mut end, access)| async move {
                 let response = tokio::select! {
                     response = responses.try_next() => response?,
                     failure = &mut end => return Err(RelayError::from(failure)),
                 };
-                // The conductor ends the console when no more is typed, and that may have been cut off.
-                if response.is_none() && !sight.is_there() {
-                    return Err(Failure::not_found("node", &sight.node.to_string()).into());
+                // The conductor ends the console with its input, which a refusal may have cut off.
+                if let Some(refusal) = access.refusal.get().filter(|_| response.is_none()) {
+                    return Err(refusal.clone().into());
                 }
-                Ok(response.map(|response| (response, (responses, end, sight))))
+                Ok(response.map(|response| (response, (responses, end, access))))
             });
         Ok(responses.boxed())
     }
 }
 
-/// A node, as somebody sees it who may be held to a project.
-#[derive(Clone)]
-struct Sight {
+type Check = fn(Option<&str>, &State, &Node) -> Result<(), Refusal>;
+
+/// A caller's access to an open console. The first refusal ends it.
+struct Access {
     ledger: Ledger,
     node: NodeId,
     project: Option<String>,
+    refusal: OnceLock<Failure>,
 }
 
-impl Sight {
-    fn is_there(&self) -> bool {
+impl Access {
+    /// Whether the caller may still have the console, and passes `check`.
+    fn allows(&self, check: Check) -> bool {
         let project = self.project.as_deref();
-        let is_seen = |state: &State| {
-            state.node(self.node).is_some_and(|node| project::is_seen(project, node))
-        };
-        self.ledger.look(is_seen)
+        let checked = self.ledger.look(|state| {
+            let node = NodeReference::Id(self.node).find_for(project, state)?;
+            project::check_console(project, state, node)?;
+            Ok(check(project, state, node)?)
+        });
+        if let Err(failure) = checked {
+            self.refusal.get_or_init(|| failure);
+        }
+        self.refusal.get().is_none()
     }
 
-    /// Returns once the node is no more, or not to be seen.
-    async fn lost(self) {
-        let mut looks = interval(LOOK_EVERY);
-        while self.is_there() {
-            looks.tick().await;
+    async fn lost(&self) -> Failure {
+        let mut checks = interval(LOOK_EVERY);
+        while self.allows(|_, _, _| Ok(())) {
+            checks.tick().await;
         }
+        self.refusal.wait().clone()
     }
 }

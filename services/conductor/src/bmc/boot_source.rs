@@ -44,7 +44,8 @@ pub(crate) fn media(
 }
 
 /// Sets the boot device again before a machine that runs from a ramdisk is started. Many BMCs keep it for only one boot, and the
-/// machine would then boot its disk.
+/// machine would then boot its disk. Any other machine gets its disk, if it might boot the agent
+/// outside of a service network.
 pub(crate) async fn renew_boot_source(
     http_url: Option<&str>,
     bmc: &Bmc<'_>,
@@ -64,8 +65,18 @@ pub(crate) async fn renew_boot_source(
     {
         Some((Some(iso), config_drive)) => bmc.renew_boot_iso(&iso, config_drive.as_deref()).await,
         Some((None, _)) => bmc.set_boot_device(NETWORK).await,
+        None if bmc.may_start_agent() => select_disk(&node, bmc).await,
         None => Ok(()),
     }
+}
+
+/// Leaves the boot order of an unused machine alone, unless an override is known to be set.
+async fn select_disk(node: &Node, bmc: &Bmc<'_>) -> Result<(), BmcError> {
+    let is_assumed = node.deployment.is_none() && !node.spec.is_fake();
+    if bmc.boots_from(BootDevice::Disk).await?.unwrap_or(is_assumed) {
+        return Ok(());
+    }
+    bmc.boot_installed_system().await
 }
 
 /// What is booted once, in the words of hardware.

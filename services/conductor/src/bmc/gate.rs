@@ -8,7 +8,7 @@ use bessemer_domain::model::ids::{ConductorId, NodeId, PlanId};
 use bessemer_domain::model::node::{BootMode, JsonMap, Node, NodeSpec, StepStatus};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::url_secrets::UrlSecrets;
-use bessemer_domain::queries::network::check_start;
+use bessemer_domain::queries::network::{check_start, may_start_agent};
 use bessemer_hardware::{
     self as hardware, BootDevice, Firmware, FirmwareChange, FirmwareFile, HardwareError,
     HealthReport, Indicator, Scope, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo,
@@ -93,6 +93,12 @@ impl Bmc<'_> {
 
     pub(super) fn node(&self) -> Option<Node> {
         self.cluster.replica.look(|state| state.node(self.node).cloned())
+    }
+
+    pub(super) fn may_start_agent(&self) -> bool {
+        let may =
+            |state: &State| state.node(self.node).is_some_and(|it| may_start_agent(state, it));
+        self.cluster.replica.look(may)
     }
 
     pub(super) fn url_secrets(&self) -> UrlSecrets {
@@ -289,6 +295,15 @@ impl Bmc<'_> {
     pub(crate) async fn set_indicator(&self, indicator: Indicator) -> Result<(), BmcError> {
         let permit = self.permit().await?;
         Ok(self.machine.set_indicator(indicator, &|| permit.entitled()).await?)
+    }
+
+    /// Refuses to stop a restored machine for a restart that would then be refused.
+    pub(super) fn check_restart(&self) -> Result<(), BmcError> {
+        let refusal = self.cluster.replica.look(|state| {
+            let node = state.node(self.node).filter(|it| state.attachment(it.id).is_stale)?;
+            check_start(state, node).err()
+        });
+        refusal.map_or(Ok(()), |message| Err(BmcError::WrongNetwork(message)))
     }
 
     /// Every start of a machine passes here, so none runs a tenant's system on a wrong network.

@@ -171,6 +171,9 @@ async fn change_power(
         let Some(node) = state.node(node) else { return (None, false) };
         (stop::medium_to_eject(state, node), super::false_off::may_run(node))
     });
+    if matches!(target, PowerTarget::Reboot | PowerTarget::SoftReboot) {
+        bmc.check_restart()?;
+    }
     match target {
         PowerTarget::On => {}
         PowerTarget::Off | PowerTarget::Reboot => {
@@ -200,7 +203,9 @@ async fn change_power(
         };
         bmc.set_boot_device(device).await?;
     } else if matches!(target, PowerTarget::Reboot | PowerTarget::SoftReboot)
-        || (target == PowerTarget::On && runs_from_ramdisk(control, node) && !bmc.is_on().await?)
+        || (target == PowerTarget::On
+            && (runs_from_ramdisk(control, node) || bmc.may_start_agent())
+            && !bmc.is_on().await?)
     {
         renew_boot_source(control.http_url.as_deref(), &bmc).await?;
     }

@@ -181,6 +181,7 @@ fn fits(state: &State, node: &Node, spec: &AllocationSpec) -> bool {
         && node.spec.resource_class == spec.resource_class
         && spec.traits.is_subset(&node.spec.traits)
         && is_free_for(node, &spec.owner)
+        && !state.is_uncleaned_for(node, &spec.owner)
 }
 
 /// Whether the node has no tenant or belongs to `owner`. A lessee takes precedence over the node's

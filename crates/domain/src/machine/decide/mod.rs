@@ -17,6 +17,7 @@ mod hold;
 mod inspected_ports;
 mod inspection_rule;
 mod installer;
+mod invariants;
 pub(crate) mod level_6_preview;
 mod machine;
 mod management;
@@ -65,6 +66,7 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     let mut events = terms::apply(state, terms, events)?;
     events.extend(terms::confirm_preview(state, terms, &events)?);
     events.extend(occupant::cancel_deferred_orders(state, &events));
+    invariants::check(state, command.body.order(), &events)?;
     operation::start_for_command(state, command, terms, &mut events);
     Ok(events)
 }

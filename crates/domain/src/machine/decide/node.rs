@@ -66,6 +66,9 @@ pub(super) fn make_available(node: &Node) -> Decision {
     Ok(vec![(Subject::Node(node.id), change)])
 }
 
+/// The keys of `instance_info` that the next owner must not use.
+const OWNERS_SECRETS: [&str; 2] = ["configdrive", "image_pull_secret"];
+
 pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Decision {
     let mut name = node.name.clone();
     let mut spec = NodeSpec::clone(&node.spec);
@@ -74,6 +77,8 @@ pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Dec
     if ends_lease {
         spec.instance_info.clear();
         spec.instance_name.clear();
+    } else if ends_unused_ownership(state, node, changes) {
+        spec.instance_info.retain(|key, _| !OWNERS_SECRETS.contains(&key.as_str()));
     }
     for change in changes {
         change.apply(&mut name, &mut spec);
@@ -115,6 +120,17 @@ fn ends_unused_lease(node: &Node, changes: &[FieldChange]) -> bool {
     let is_changed =
         changes.iter().any(|it| matches!(it, FieldChange::Lessee(new) if new != lessee));
     is_changed && !lessee.is_empty() && node.deployment.is_none()
+}
+
+/// Whether the changes take an undeployed node without a lessee from its owner, from feature
+/// level 7.
+fn ends_unused_ownership(state: &State, node: &Node, changes: &[FieldChange]) -> bool {
+    let owner = &node.spec.owner;
+    state.feature_level >= FeatureLevel::ISOLATES_TENANTS
+        && changes.iter().any(|it| matches!(it, FieldChange::Owner(new) if new != owner))
+        && !owner.is_empty()
+        && node.spec.lessee.is_empty()
+        && node.deployment.is_none()
 }
 
 /// Ironic's rule: a node in a stable state can be deleted if it has no deployment or is in

@@ -9,6 +9,7 @@ use crate::machine::{Event, EventRecord, Restored, SealedEvent, State, Subject, 
 use crate::model::allocation::Allocation;
 use crate::model::conductor::{Conductor, Registration};
 use crate::model::ids::{AllocationId, CommandId, ConductorId, NodeId};
+use crate::model::node::Node;
 use crate::model::{EventHash, FeatureLevel};
 
 /// A resource's spec after an event; `None` if the event deletes it.
@@ -119,6 +120,14 @@ impl State {
             self.feature_level = *feature_level;
         }
         if let Event::FeatureLevelRaised { to } = &record.event {
+            if self.feature_level < FeatureLevel::ISOLATES_TENANTS
+                && *to >= FeatureLevel::ISOLATES_TENANTS
+            {
+                let is_unused = |it: &&Node| it.spec.separates_tenants() && it.deployment.is_none();
+                for id in self.nodes().filter(is_unused).map(|it| it.id).collect::<Vec<_>>() {
+                    self.records[&id].assume_agent_was_booted();
+                }
+            }
             self.feature_level = *to;
         }
         if let Event::CleaningConfigured { policy } = &record.event {

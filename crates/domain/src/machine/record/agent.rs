@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::NodeChange;
 use super::warnings::Warnings;
 use crate::machine::{Event, Hold};
@@ -21,6 +23,19 @@ pub(crate) struct Agent {
     /// Whether the node's boot settings have changed since its idle agent was booted. No plan
     /// reuses such an agent, but the idle timeout needs it to respond.
     pub(crate) is_outdated: bool,
+    /// From feature level 7, for a node whose ports are managed.
+    pub(crate) boot: Option<AgentBoot>,
+}
+
+/// The remains of the agent's last boot, until a step has booted the deployed system. The names are
+/// stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum AgentBoot {
+    /// The machine has not been seen off or restarted since.
+    MayRun,
+    /// The BMC may still have the agent's boot device.
+    MayBeSelected,
 }
 
 impl Agent {
@@ -33,6 +48,9 @@ impl Agent {
     ) {
         if change.level < FeatureLevel::BINDS_ORDERS {
             return self.fold_binding(node, change);
+        }
+        if change.level >= FeatureLevel::ISOLATES_TENANTS {
+            self.fold_boot(node, change);
         }
         let event = change.event();
         let was_idle = node.machine.idle.is_some();
@@ -56,6 +74,22 @@ impl Agent {
             self.revoked_tokens.insert(0, agent.token_digest);
             self.revoked_tokens.truncate(REVOKED_TOKENS_MAX);
         }
+    }
+
+    fn fold_boot(&mut self, node: &Node, change: &NodeChange<'_>) {
+        let is_restart = node.power.request.as_ref().is_some_and(|request| {
+            [PowerTarget::Reboot, PowerTarget::SoftReboot].contains(&request.target)
+        });
+        let started = node.spec.network_backend().map(|_| AgentBoot::MayRun);
+        let stopped = self.boot.map(|_| AgentBoot::MayBeSelected);
+        self.boot = match (change.event(), change.step(node)) {
+            (Event::EarlyBootAdvanced { .. }, _) => started,
+            (Event::StepStarted { .. }, Some(step)) if step.boots_agent() => started,
+            (Event::StepCompleted { .. }, Some(Step::BootInstance | Step::BootRamdisk)) => None,
+            (Event::PowerChanged { .. }, _) if is_restart => stopped,
+            _ if change.power_state() == Some(PowerState::Off) => stopped,
+            _ => self.boot,
+        };
     }
 
     /// The rules of all feature levels.

@@ -31,6 +31,7 @@ use crate::model::ids::{NodeId, NodeName};
 use crate::model::node::{Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState};
 use crate::model::{EventHash, FeatureLevel, Timestamp};
 
+pub(crate) use self::agent::AgentBoot;
 pub(crate) use self::change::NodeChange;
 pub use self::hold::Hold;
 pub use self::interruption::BootSettings;
@@ -129,6 +130,13 @@ impl NodeRecord {
         let has_plan = self.node.current_step().is_some();
         parts.interruption.iter_mut().for_each(|it| it.is_touched |= has_plan);
         parts.network.is_stale = self.node.spec.network_backend().is_some();
+    }
+
+    /// Levels below 7 have not recorded the agent's last boot.
+    pub(crate) fn assume_agent_was_booted(&mut self) {
+        let parts = Arc::make_mut(self.parts.get_or_insert_default());
+        parts.released_view.take();
+        parts.agent.boot = Some(AgentBoot::MayBeSelected);
     }
 
     /// A copy for a conductor, which receives events without their hashes.

@@ -2,9 +2,12 @@
 
 use super::NodeChange;
 use crate::machine::Event;
+use crate::model::FeatureLevel;
 use crate::model::network::{Attachment, Move, Placement};
+use crate::model::node::{Node, ProvisionState};
 
-pub(super) fn fold(attachment: &mut Attachment, change: &NodeChange<'_>) {
+pub(super) fn fold(attachment: &mut Attachment, node: &Node, change: &NodeChange<'_>) {
+    let isolates = change.level >= FeatureLevel::ISOLATES_TENANTS;
     match change.event() {
         Event::NetworkMoveStarted { change } => {
             let is_stale = std::mem::take(&mut attachment.is_stale);
@@ -20,6 +23,22 @@ pub(super) fn fold(attachment: &mut Attachment, change: &NodeChange<'_>) {
         Event::NetworkForgotten {} => forget_ports(attachment),
         Event::VifAttached { vif } => attachment.vifs.push(vif.clone()),
         Event::VifDetached { id } => attachment.vifs.retain(|vif| vif.id != *id),
+        // The adopted system has the networks that the node names, so a move can record them.
+        Event::ProvisionStateChanged {
+            from: ProvisionState::Adopting,
+            to: ProvisionState::Active,
+            ..
+        } if isolates => attachment.is_stale = false,
+        // The VIFs that a tenant was handed stay that tenant's.
+        Event::NodeUpdated { spec, .. }
+            if isolates && (&spec.owner, &spec.lessee) != (&node.spec.owner, &node.spec.lessee) =>
+        {
+            for vif in &mut attachment.vifs {
+                if vif.project.is_empty() || vif.project == node.spec.owner {
+                    node.spec.tenant().clone_into(&mut vif.project);
+                }
+            }
+        }
         _ => {}
     }
 }

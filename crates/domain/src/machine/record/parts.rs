@@ -71,7 +71,7 @@ impl Parts {
         bmc::fold(node, self.hold.as_ref(), change);
         super::power::fold(&mut self.is_power_from_backup, change);
         self.identity.fold(node, change);
-        network::fold(&mut self.network, change);
+        network::fold(&mut self.network, node, change);
         self.erasure.fold(change);
         hold::fold(&mut self.hold, change);
         self.work.fold(node, change);
@@ -88,7 +88,7 @@ impl Parts {
         // No pattern has `..`, so a new field does not compile until it is stored.
         let Self {
             identity: Identity { of_agent, duplicate, moved_to },
-            agent: Agent { revoked_tokens, is_outdated },
+            agent: Agent { revoked_tokens, is_outdated, boot },
             disks: Disks { protected, await_confirmation, survey, missing, previewed },
             system:
                 System {
@@ -147,6 +147,7 @@ impl Parts {
             duplicate,
             moved_to,
             is_power_from_backup,
+            agent_boot: boot,
         }
     }
 
@@ -160,6 +161,7 @@ impl Parts {
             agent: Agent {
                 revoked_tokens: stored.revoked_tokens,
                 is_outdated: stored.is_idle_agent_outdated,
+                boot: stored.agent_boot,
             },
             disks: Disks {
                 protected: stored.protected_disks,

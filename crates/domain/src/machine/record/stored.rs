@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::agent::AgentBoot;
 use super::inheritance::Inheritance;
 use super::interruption::Interruption;
 use super::system::Previous;
@@ -122,4 +123,7 @@ pub struct StoredParts {
     /// Whether the recorded power state may still be that of a backup.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_power_from_backup: bool,
+    /// The remains of the agent's last boot, if the node's ports are managed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) agent_boot: Option<AgentBoot>,
 }

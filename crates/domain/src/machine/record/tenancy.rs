@@ -1,6 +1,6 @@
 //! The users of the node. Writes `allocation`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -8,7 +8,13 @@ use serde_json::{Value, json};
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::ids::{CommandId, PlanId};
-use crate::model::node::{Deployment, Node, PlanKind, ProvisionState};
+use crate::model::node::{
+    DeployInterface, Deployment, ManagementChange, Node, NodeSpec, PlanKind, ProvisionState,
+};
+use crate::model::{FeatureLevel, Revision};
+
+/// Stands for several projects, or for one that was not recorded. No project has this name.
+const UNKNOWN: &str = "*";
 
 /// The node's data when its lessee last changed. The new lessee must not see it. The names are
 /// stored.
@@ -26,9 +32,17 @@ pub(crate) struct Tenancy {
     pub(crate) virtual_media: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) media_error: Option<String>,
-    /// The lessee whose deployment has ended, until the node is `available` or `active` again.
+    /// The project whose deployment has ended or is being replaced, until the node is `available`
+    /// or `active` again. Below feature level 7, only a lessee whose deployment has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) uncleaned: Option<String>,
+    /// From feature level 7, the users in `deployments` and `uncleaned` that are older than the
+    /// node's owner, which has no access to their data.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) before_owner: BTreeSet<String>,
+    /// From feature level 7, the last event that has taken the node from an owner.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) owner_changed_at: Option<Revision>,
 }
 
 impl Tenancy {
@@ -42,49 +56,131 @@ impl Tenancy {
         previous: Option<&Deployment>,
         change: &NodeChange<'_>,
     ) {
+        let isolates = change.level >= FeatureLevel::ISOLATES_TENANTS;
         match change.event() {
             Event::NodeAllocated { allocation } => node.allocation = Some(*allocation),
             Event::NodeReturned {} => node.allocation = None,
-            Event::NodeUpdated { spec, .. } if spec.lessee != node.spec.lessee => {
-                self.hand_over(node, previous);
-            }
-            Event::DeploymentRequested { deployment: new } => {
-                if let Some(old) = node.deployment.as_ref().filter(|old| continues(old, new))
-                    && let Some(user) = self.deployments.get(&old.id).cloned()
+            Event::NodeUpdated { spec, .. } => {
+                let has_new_owner = isolates && spec.owner != node.spec.owner;
+                let has_used_it = node.spec.lessee.is_empty()
+                    && (node.machine.staged.is_some() || node.management.virtual_media.is_some());
+                if spec.lessee != node.spec.lessee
+                    || (has_new_owner && (has_used_it || self.is_owners(node, previous)))
                 {
-                    self.deployments.insert(new.id, user);
+                    // Stored states of such a node have no name here, and no rule needs one.
+                    let is_for_nobody = spec.tenant().is_empty() && !spec.separates_tenants();
+                    self.hand_over(node, previous, isolates && !is_for_nobody);
+                }
+                if has_new_owner {
+                    if has_used_it && node.deployment.is_none() {
+                        self.note_uncleaned(node.spec.owner.clone(), isolates);
+                    }
+                    self.change_owner(&node.spec, spec);
+                    if !node.spec.owner.is_empty() {
+                        self.owner_changed_at = Some(change.record.revision);
+                    }
                 }
             }
+            Event::DeploymentRequested { deployment: new } => {
+                let Some(old) = node.deployment.as_ref() else { return };
+                let Some(user) = self.deployments.get(&old.id).cloned() else { return };
+                if continues(old, new) || (isolates && leaves_disks(new)) {
+                    self.deployments.insert(new.id, user);
+                } else if isolates && user != node.spec.tenant() {
+                    self.note_uncleaned(user, isolates);
+                }
+            }
+            // A medium can boot the lessee's code without a deployment.
+            Event::ManagementRequested {
+                change: ManagementChange::VirtualMedia(Some(_)), ..
+            } if isolates && node.deployment.is_none() => {
+                self.note_uncleaned(node.spec.lessee.clone(), isolates);
+            }
             Event::DeploymentCleared {} => {
-                let user = node.deployment.as_ref().map(|old| self.user_of(node, old));
-                self.uncleaned = self.uncleaned.take().or_else(|| user.filter(|it| !it.is_empty()));
+                let user = node.deployment.as_ref().map(|old| self.user_of(node, old, isolates));
+                let user = user
+                    .map(|it| if isolates && it.is_empty() { node.spec.owner.clone() } else { it });
+                self.note_uncleaned(user.unwrap_or_default(), isolates);
                 self.deployments.clear();
             }
             Event::ProvisionStateChanged {
+                from,
                 to: ProvisionState::Available | ProvisionState::Active,
                 ..
-            } => self.uncleaned = None,
+            } => {
+                // Staging passes through `cleaning` without erasing the disks.
+                let is_staging = *from != ProvisionState::Manageable
+                    && node.plan.as_ref().is_some_and(|it| it.kind == PlanKind::Stage);
+                if isolates && is_staging {
+                    return;
+                }
+                self.uncleaned = None;
+                self.before_owner.retain(|user| self.deployments.values().any(|it| it == user));
+            }
             _ => {}
         }
     }
 
-    fn user_of(&self, node: &Node, deployment: &Deployment) -> String {
-        self.deployments.get(&deployment.id).unwrap_or(&node.spec.lessee).clone()
+    fn note_uncleaned(&mut self, user: String, isolates: bool) {
+        match &self.uncleaned {
+            _ if user.is_empty() => {}
+            None => self.uncleaned = Some(user),
+            Some(earlier) if isolates && *earlier != user => {
+                if self.before_owner.contains(earlier) || self.before_owner.contains(&user) {
+                    self.before_owner.insert(UNKNOWN.to_owned());
+                }
+                self.uncleaned = Some(UNKNOWN.to_owned());
+            }
+            Some(_) => {}
+        }
     }
 
-    fn hand_over(&mut self, node: &Node, previous: Option<&Deployment>) {
+    /// From feature level 7, a system that the owner has handed to a lessee stays that lessee's.
+    fn user_of(&self, node: &Node, deployment: &Deployment, isolates: bool) -> String {
+        match self.deployments.get(&deployment.id) {
+            Some(user) if !isolates || !user.is_empty() => user.clone(),
+            // A lease has ended, and its project was not recorded.
+            Some(_) if node.spec.lessee.is_empty() => UNKNOWN.to_owned(),
+            _ => node.spec.lessee.clone(),
+        }
+    }
+
+    /// Whether the node has a system of its owner.
+    fn is_owners(&self, node: &Node, previous: Option<&Deployment>) -> bool {
+        let mut deployments = node.deployment.as_deref().into_iter().chain(previous);
+        !node.spec.owner.is_empty() && deployments.any(|it| self.user_of(node, it, true).is_empty())
+    }
+
+    /// The system of the owner stays that project's, and is the owner's again if it returns.
+    fn change_owner(&mut self, old: &NodeSpec, new: &NodeSpec) {
+        for user in self.deployments.values_mut() {
+            if user.is_empty() && old.lessee.is_empty() {
+                user.clone_from(&old.owner);
+            } else if *user == new.owner && *user != new.lessee {
+                user.clear();
+            }
+        }
+        self.deployments.retain(|_, user| !user.is_empty() || !new.lessee.is_empty());
+        let users = self.deployments.values().chain(&self.uncleaned);
+        let earlier = users.filter(|it| !["", &new.owner, &new.lessee].contains(&it.as_str()));
+        self.before_owner = earlier.cloned().collect();
+    }
+
+    fn hand_over(&mut self, node: &Node, previous: Option<&Deployment>, isolates: bool) {
         let deployments = node.deployment.as_deref().into_iter().chain(previous);
         let is_routine =
             |kind| [PlanKind::Verify, PlanKind::Inspect, PlanKind::Clean].contains(&kind);
         let plan =
             node.plan.as_ref().filter(|it| !is_routine(it.kind) || node.last_error.is_some());
         *self = Self {
-            deployments: deployments.map(|it| (it.id, self.user_of(node, it))).collect(),
+            deployments: deployments.map(|it| (it.id, self.user_of(node, it, isolates))).collect(),
             plan: plan.map(|plan| plan.id),
             last_error: node.last_error.clone(),
             virtual_media: node.management.virtual_media.clone(),
             media_error: node.management.failure.clone(),
             uncleaned: self.uncleaned.take(),
+            before_owner: std::mem::take(&mut self.before_owner),
+            owner_changed_at: self.owner_changed_at,
         };
     }
 }
@@ -97,6 +193,12 @@ fn continues(old: &Deployment, new: &Deployment) -> bool {
     } else {
         keeps_drive(old, new)
     }
+}
+
+/// Whether a deployment writes nothing, so that the old system stays on the disks.
+fn leaves_disks(new: &Deployment) -> bool {
+    use DeployInterface::{Fake, Noop, Ramdisk};
+    [Fake, Noop, Ramdisk].contains(&new.spec.deploy_interface)
 }
 
 pub(crate) fn keeps_drive(old: &Deployment, new: &Deployment) -> bool {

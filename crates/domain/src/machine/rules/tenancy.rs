@@ -12,7 +12,7 @@ use crate::model::node::{Deployment, Node, NodeSpec, PlanKind, StepStatus};
 pub enum Inherited {
     /// The owner or an operator made it. The lessee may use the system.
     FromOwner,
-    /// It was made for another lessee, whose data it holds.
+    /// The system holds the data of another lessee, or of a former owner.
     FromLessee,
 }
 
@@ -20,21 +20,50 @@ impl State {
     /// The origin of the node's deployment, if that was not made for its present lessee.
     #[must_use]
     pub fn inherited(&self, node: &Node) -> Option<Inherited> {
+        match self.recorded_user(node)? {
+            user if user == node.spec.lessee => None,
+            "" => Some(Inherited::FromOwner),
+            _ => Some(Inherited::FromLessee),
+        }
+    }
+
+    fn recorded_user(&self, node: &Node) -> Option<&str> {
         let parts = self.parts(node.id);
         // Until a rebuild writes, the machine has the previous system.
         let mut held =
             parts.system.previous_deployment().into_iter().chain(node.deployment.as_deref());
-        match held.find_map(|it| parts.tenancy.deployments.get(&it.id))? {
-            user if *user == node.spec.lessee => None,
-            user if user.is_empty() => Some(Inherited::FromOwner),
-            _ => Some(Inherited::FromLessee),
-        }
+        held.find_map(|it| parts.tenancy.deployments.get(&it.id)).map(String::as_str)
+    }
+
+    /// The project whose system is on the machine, if that is no longer the node's tenant.
+    pub(crate) fn former_user(&self, node: &Node) -> Option<&str> {
+        self.recorded_user(node).filter(|it| !it.is_empty() && *it != node.spec.tenant())
+    }
+
+    /// Whether the node has the system of a project that had lost it when its owner got it.
+    pub(crate) fn has_system_from_before_owner(&self, node: &Node) -> bool {
+        let earlier = &self.parts(node.id).tenancy.before_owner;
+        self.recorded_user(node).is_some_and(|it| earlier.contains(it))
+    }
+
+    /// Whether such a project's data awaits its cleaning.
+    pub(crate) fn awaits_cleaning_for_owner(&self, node: &Node) -> bool {
+        let tenancy = &self.parts(node.id).tenancy;
+        tenancy.uncleaned.as_ref().is_some_and(|it| tenancy.before_owner.contains(it))
     }
 
     /// Whether another lessee's deployment has ended, and no cleaning has succeeded since.
     #[must_use]
     pub fn awaits_cleaning_for_lessee(&self, node: &Node) -> bool {
         self.parts(node.id).tenancy.uncleaned.as_ref().is_some_and(|it| *it != node.spec.lessee)
+    }
+
+    /// Whether a project could not deploy the node before a cleaning.
+    pub(crate) fn is_uncleaned_for(&self, node: &Node, project: &str) -> bool {
+        if project == node.spec.owner {
+            return !project.is_empty() && self.awaits_cleaning_for_owner(node);
+        }
+        !project.is_empty() && self.awaits_cleaning_for_lessee(node)
     }
 
     /// The warning for a deployment that replaces the system of an earlier lessee.
@@ -62,9 +91,13 @@ impl State {
     /// The node with the data from before its current lease removed.
     #[must_use]
     pub fn since_handover(&self, node: &Node) -> Node {
+        self.without_earlier_data(node, self.inherited(node).is_some())
+    }
+
+    pub(crate) fn without_earlier_data(&self, node: &Node, hides_deployment: bool) -> Node {
         let handover = &self.parts(node.id).tenancy;
         let mut seen = node.clone();
-        let deployment = seen.deployment.take_if(|_| self.inherited(node).is_some());
+        let deployment = seen.deployment.take_if(|_| hides_deployment);
         if deployment.is_some() {
             seen.allocation = None;
             let spec = NodeSpec::clone(&node.spec);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::machine::record::{NodeRecord, Parts, StepProgress};
+use crate::machine::record::{AgentBoot, NodeRecord, Parts, StepProgress};
 use crate::machine::{Hold, State};
 use crate::model::erasure::ChainedReport;
 use crate::model::ids::{NodeId, NodeName};
@@ -15,7 +15,7 @@ use crate::model::node::{
 };
 use crate::model::progress::Checkpoint;
 use crate::model::url_secrets::UrlSecrets;
-use crate::model::{Timestamp, Topic};
+use crate::model::{FeatureLevel, Timestamp, Topic};
 
 impl State {
     /// A node by id.
@@ -141,6 +141,13 @@ impl State {
     #[must_use]
     pub fn is_idle_agent_outdated(&self, node: NodeId) -> bool {
         self.parts(node).agent.is_outdated
+    }
+
+    /// From feature level 7, whether the machine may still run an agent that a plan has booted.
+    pub(crate) fn may_run_agent(&self, node: &Node) -> bool {
+        self.feature_level >= FeatureLevel::ISOLATES_TENANTS
+            && (node.machine.idle.is_some()
+                || self.parts(node.id).agent.boot == Some(AgentBoot::MayRun))
     }
 
     /// Whether the running order came with a preview, whose disks no agent has confirmed yet.

@@ -121,6 +121,21 @@ pub struct Reset {
     pub binding: Binding,
     /// Whether a finished move has applied it. Otherwise its switch port may not even exist.
     pub is_confirmed: bool,
+    /// From feature level 7, the user of the setting's network. Unset if no move has applied it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<NetworkUser>,
+}
+
+/// The user of a VLAN or VIF. The names are stored.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum NetworkUser {
+    /// A project's system. The name is empty for a node without an owner or lessee.
+    Project(String),
+    /// A service network, or the idle network.
+    Site(Network),
 }
 
 /// A tenant's Neutron port on one of the node's ports or port groups.

@@ -11,14 +11,14 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::attachment::{Attachment, Binding, Move, Placement, Reset, Usage, Vif};
+pub use self::attachment::{Attachment, Binding, Move, NetworkUser, Placement, Reset, Usage, Vif};
 pub use self::link::Link;
 pub(crate) use self::link::{heard_link, is_same_port_name, is_unmanaged, neighbour_of};
 pub(crate) use self::switchport::parse_vlans;
 pub use self::switchport::{Mode, SWITCHPORT, Switchport};
 
 /// The purpose of a network. The names are stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]

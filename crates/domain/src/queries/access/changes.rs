@@ -9,7 +9,7 @@ use crate::model::Rejection;
 use crate::model::ids::NodeId;
 use crate::model::network::is_network_key;
 use crate::model::node::{
-    DeployInterface, FieldChange, ManagementChange, Node, NodeSpec, PowerTarget,
+    DeployInterface, FieldChange, ManagementChange, Node, NodeSpec, PowerTarget, ProvisionState,
 };
 
 const NEEDS_ALL_NODES: &str = "that requires access to all nodes";
@@ -22,16 +22,13 @@ const SITE_KEYS: [&str; 4] =
 ///
 /// # Errors
 /// The [`Refusal`].
-#[expect(clippy::wildcard_enum_match_arm, reason = "a new command is denied to projects")]
 pub fn check_change(
     project: Option<&str>,
     state: &State,
     node: NodeId,
     body: &CommandBody,
 ) -> Result<(), Refusal> {
-    if project.is_none() {
-        return Ok(());
-    }
+    let Some(name) = project else { return Ok(()) };
     let missing = || {
         Refusal::Rejected(Rejection::NotFound {
             kind: "node".to_owned(),
@@ -43,7 +40,20 @@ pub fn check_change(
     if reaches_disks(body.order()) {
         check_cleaned(project, state, node)?;
     }
+    check_relation(name, state, node, body)
+}
+
+/// Checks that the project is the node's owner or its system's user, as the command requires.
+#[expect(clippy::wildcard_enum_match_arm, reason = "a new command is denied to projects")]
+fn check_relation(
+    name: &str,
+    state: &State,
+    node: &Node,
+    body: &CommandBody,
+) -> Result<(), Refusal> {
+    let project = Some(name);
     let as_owner = |action| check_owner(project, action, node);
+    let as_user = |action| as_owner(action).and_then(|()| check_own_system(project, state, node));
     match body.order() {
         CommandBody::Provision {
             verb: ProvisionVerb::Undeploy | ProvisionVerb::Abort | ProvisionVerb::Manage,
@@ -54,9 +64,16 @@ pub fn check_change(
             verb: ProvisionVerb::Deploy(_) | ProvisionVerb::Rebuild(_) | ProvisionVerb::Adopt(_),
             ..
         }
-        | CommandBody::ProvideAndDeploy { .. } => check_own_deployment(project, state, node),
-        CommandBody::SetPower { target: PowerTarget::Nmi, .. } => as_owner("send an NMI to"),
-        CommandBody::SetPower { boot_device: Some(_), .. } => as_owner("set the boot device of"),
+        | CommandBody::ProvideAndDeploy { .. } => {
+            check_own_deployment(project, state, node)?;
+            // From `manageable`, the order cleans the node first.
+            if node.provision.state == ProvisionState::Manageable {
+                return Ok(());
+            }
+            check_cleaned(project, state, node)
+        }
+        CommandBody::SetPower { target: PowerTarget::Nmi, .. } => as_user("send an NMI to"),
+        CommandBody::SetPower { boot_device: Some(_), .. } => as_user("set the boot device of"),
         CommandBody::SetManagement { change: ManagementChange::Indicator(_), .. } => {
             as_owner("set the indicator of")
         }
@@ -72,7 +89,7 @@ pub fn check_change(
         }
         CommandBody::UpdateNode { changes, .. } => {
             as_owner("change more than the instance_info of")?;
-            check_update(project, state, node, changes)
+            check_update(name, state, node, changes)
         }
         _ => Err(denied(project, body.name(), node, NEEDS_ALL_NODES)),
     }
@@ -84,16 +101,19 @@ const fn reaches_disks(body: &CommandBody) -> bool {
         body,
         CommandBody::Provision { verb: ProvisionVerb::Adopt(_) | ProvisionVerb::Clean(_), .. }
             | CommandBody::SetManagement { .. }
+            | CommandBody::SetPower { boot_device: Some(_), .. }
+            | CommandBody::StageImage { .. }
     )
 }
 
 /// Judges an owner's update by its effect, so that no form of a request evades a rule.
 fn check_update(
-    project: Option<&str>,
+    name: &str,
     state: &State,
     node: &Node,
     changes: &[FieldChange],
 ) -> Result<(), Refusal> {
+    let project = Some(name);
     let mut spec = NodeSpec::clone(&node.spec);
     changes.iter().for_each(|change| change.apply(&mut None, &mut spec));
     if let Some(field) = changed_site_field(&node.spec, &spec) {
@@ -102,6 +122,10 @@ fn check_update(
     if let Some(field) = weakened_cleaning(state, &node.spec, &spec) {
         let reason = format!("this {field} would, and {NEEDS_ALL_NODES}");
         return Err(denied(project, "reduce the cleaning of", node, &reason));
+    }
+    if spec.boot_device.is_some() && spec.boot_device != node.spec.boot_device {
+        check_own_system(project, state, node)?;
+        check_cleaned(project, state, node)?;
     }
     // A duplicate blocks both nodes.
     let before = state.nodes_on_bmc_of(&node.spec);

@@ -6,8 +6,9 @@ mod changes;
 
 pub use self::changes::check_change;
 use crate::machine::State;
+use crate::machine::rules::network::isolation::may_be_on_service_network;
 use crate::machine::rules::tenancy::Inherited;
-use crate::model::node::Node;
+use crate::model::node::{Node, ProvisionState};
 use crate::model::{Invalid, Rejection};
 
 /// Why a project may not give a command.
@@ -49,6 +50,22 @@ pub fn is_lessee(project: Option<&str>, node: &Node) -> bool {
     project.is_some_and(|project| node.spec.owner != project)
 }
 
+/// The origin of a deployment that was not made for the caller's project. An owner has access to
+/// the systems of its own lessees, because it controls the BMC.
+fn inherited_by(project: Option<&str>, state: &State, node: &Node) -> Option<Inherited> {
+    if is_lessee(project, node) {
+        return state.inherited(node);
+    }
+    (project.is_some() && state.has_system_from_before_owner(node)).then_some(Inherited::FromLessee)
+}
+
+fn awaits_cleaning_for(project: Option<&str>, state: &State, node: &Node) -> bool {
+    if is_lessee(project, node) {
+        return state.awaits_cleaning_for_lessee(node);
+    }
+    project.is_some() && state.awaits_cleaning_for_owner(node)
+}
+
 /// The refusal of an action on a node.
 #[must_use]
 pub fn denied(project: Option<&str>, action: &str, node: &Node, reason: &str) -> Refusal {
@@ -88,8 +105,14 @@ pub fn check_released(project: Option<&str>, state: &State, node: &Node) -> Resu
 /// # Errors
 /// The [`Refusal`].
 pub fn check_cleaned(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
-    if is_lessee(project, node) && state.awaits_cleaning_for_lessee(node) {
-        let reason = "has not been cleaned since an earlier tenant had it; provide it first";
+    if awaits_cleaning_for(project, state, node) {
+        let verb = match node.deployment {
+            Some(_) => "undeploy",
+            None if node.provision.state == ProvisionState::Available => "manage and provide",
+            None => "provide",
+        };
+        let reason =
+            format!("has not been cleaned since an earlier tenant had it; {verb} it first");
         return Err(Invalid::new("node", &node.label(), reason).into());
     }
     Ok(())
@@ -104,19 +127,48 @@ pub fn check_own_deployment(
     state: &State,
     node: &Node,
 ) -> Result<(), Refusal> {
-    if is_lessee(project, node) && state.inherited(node).is_some() {
-        let reason = "has a deployment that is older than the lease; undeploy it first";
+    if inherited_by(project, state, node).is_some() {
+        let reason =
+            "has a deployment that is older than the lease or ownership; undeploy it first";
         return Err(Invalid::new("node", &node.label(), reason).into());
     }
     Ok(())
 }
 
-/// Refuses a lessee the system and disks of another lessee.
+/// Refuses a project the console of a machine that it may not use.
+///
+/// # Errors
+/// The [`Refusal`].
+pub fn check_console(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
+    check_released(project, state, node)?;
+    check_own_system(project, state, node)?;
+    check_cleaned(project, state, node)
+}
+
+/// Refuses a project's input to the console while the machine may be on a service network. The
+/// firmware and the boot loader would start any code there.
+///
+/// # Errors
+/// The [`Refusal`].
+pub fn check_console_input(
+    project: Option<&str>,
+    state: &State,
+    node: &Node,
+) -> Result<(), Refusal> {
+    if project.is_some() && node.spec.separates_tenants() && may_be_on_service_network(state, node)
+    {
+        let reason = "the machine is on a service network, where the console only shows output";
+        return Err(denied(project, "type on the console of", node, reason));
+    }
+    Ok(())
+}
+
+/// Refuses a project the system and disks of an earlier tenant.
 ///
 /// # Errors
 /// The [`Refusal`].
 pub fn check_own_system(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
-    if is_lessee(project, node) && state.inherited(node) == Some(Inherited::FromLessee) {
+    if inherited_by(project, state, node) == Some(Inherited::FromLessee) {
         let reason = "holds an earlier tenant's system; undeploy it first";
         return Err(Invalid::new("node", &node.label(), reason).into());
     }

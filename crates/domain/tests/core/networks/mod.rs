@@ -2,6 +2,7 @@
 
 mod cables;
 mod handovers;
+mod isolation;
 mod vifs;
 
 use bessemer_domain::machine::ProvisionVerb;
@@ -15,7 +16,7 @@ use bessemer_domain::model::port::{PortChange, PortSpec};
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::queries::effects::Effect;
 use bessemer_domain::queries::network::check_start;
-use bessemer_domain::{CommandBody, Event, Outcome};
+use bessemer_domain::{CommandBody, Event, FeatureLevel, Outcome};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -32,7 +33,12 @@ fn set(world: &mut World, values: &[(&str, &str)]) {
 }
 
 fn site() -> World {
-    let mut world = World::new().upgraded();
+    site_at(FeatureLevel::SUPPORTED)
+}
+
+fn site_at(level: FeatureLevel) -> World {
+    let mut world = World::new();
+    world.expect(CommandBody::RaiseFeatureLevel { to: level });
     set(
         &mut world,
         &[

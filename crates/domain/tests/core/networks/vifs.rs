@@ -4,7 +4,7 @@ use bessemer_domain::model::network::Vif;
 
 use super::*;
 
-fn attach(world: &mut World, id: &str) -> Outcome {
+pub(super) fn attach(world: &mut World, id: &str) -> Outcome {
     let mut vif = Vif::default();
     vif.id = id.to_owned();
     world.send(CommandBody::AttachVif { node: world.subject, vif, physical_networks: vec![] })

@@ -3,6 +3,7 @@
 mod causes;
 mod cleaning;
 mod examine;
+mod isolation;
 mod settings;
 mod site;
 
@@ -60,6 +61,7 @@ impl Api {
         let problems = if sees_all { cleaning::findings(&state) } else { Vec::new() };
         let mut findings = examine(&seen);
         findings.retain(|it| problems.is_empty() || it.about != "cleaning");
+        findings.extend(if sees_all { isolation::findings(&state) } else { Vec::new() });
         diagnosis.findings =
             findings.into_iter().chain(problems).chain(site.findings()).map(to_proto).collect();
         Ok(diagnosis)

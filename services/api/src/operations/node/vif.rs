@@ -8,7 +8,7 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::network::{Backend, Vif};
 use bessemer_domain::model::node::Node;
 use bessemer_domain::model::resource::Spec;
-use bessemer_domain::{CommandBody, Invalid, State};
+use bessemer_domain::{CommandBody, FeatureLevel, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 use uuid::Uuid;
@@ -65,7 +65,10 @@ impl Api {
         if !request.port.is_empty() && !request.portgroup.is_empty() {
             return Err(Invalid::new("portgroup", &request.portgroup, "excludes `port`").into());
         }
-        if state.inherited(node) == Some(Inherited::FromLessee) {
+        // From feature level 7, the ledger refuses it.
+        if state.feature_level() < FeatureLevel::ISOLATES_TENANTS
+            && state.inherited(node) == Some(Inherited::FromLessee)
+        {
             let reason = "runs an earlier lessee's system; undeploy it first";
             return Err(Invalid::new("node", &node.label(), reason).into());
         }

@@ -15,7 +15,7 @@ use bessemer_wire::redact;
 
 pub(crate) use self::events::ProjectEvents;
 pub(crate) use bessemer_domain::queries::access::{
-    check_change, check_cleaned, check_own_deployment, check_own_system, check_owner,
+    check_change, check_console, check_console_input, check_own_deployment, check_owner,
     check_released, denied, is_lessee, is_seen,
 };
 

@@ -6,7 +6,7 @@ use crate::machine::{Event, State, Subject};
 use crate::model::network::{Backend, Link, SWITCHPORT, Switchport};
 use crate::model::node::{Node, NodeSpec, PlanKind, ProvisionState};
 use crate::model::port::PortSpec;
-use crate::model::{Invalid, Rejection};
+use crate::model::{FeatureLevel, Invalid, Rejection};
 
 /// Rejects the changes in `events` that would break a running plan or a tenant's system.
 pub(in crate::machine::decide) fn check_edits(
@@ -60,8 +60,9 @@ fn check_port(
         let setting = Switchport::of(port).map_err(|invalid| invalid.under("spec"))?;
         let is_new = before.and_then(|it| Switchport::of(it).ok()?) != setting;
         // After a restore, the next move checks the setting.
-        let applies_at_once =
-            (is_running(node) || state.can_revert(node)) && !state.attachment(node.id).is_stale;
+        let applies_at_once = state.feature_level < FeatureLevel::ISOLATES_TENANTS
+            && (is_running(node) || state.can_revert(node))
+            && !state.attachment(node.id).is_stale;
         if let Some(setting) = setting.filter(|_| is_new && applies_at_once) {
             check_live_vlan(state, node, port, &setting)?;
         }
@@ -73,6 +74,7 @@ fn check_port(
     Ok(())
 }
 
+/// Below feature level 7, this stands in for the invariants.
 fn check_live_vlan(
     state: &State,
     node: &Node,
@@ -140,6 +142,7 @@ pub(in crate::machine::decide) fn detach_vifs(
     state: &State,
     events: &[(Subject, Event)],
 ) -> Vec<(Subject, Event)> {
+    let detaches_all = state.feature_level >= FeatureLevel::ISOLATES_TENANTS;
     let mut added = Vec::new();
     for (subject, event) in events {
         let Subject::Node(id) = subject else { continue };
@@ -156,7 +159,7 @@ pub(in crate::machine::decide) fn detach_vifs(
         let ended = attachment.vifs.iter().filter(|vif| {
             is_undeployed
                 || !new.network_backend().is_some_and(Backend::has_vifs)
-                || (has_changed_hands && vif.is_left_over(new))
+                || (has_changed_hands && (detaches_all || vif.is_left_over(new)))
         });
         added.extend(ended.map(|vif| (subject.clone(), Event::VifDetached { id: vif.id.clone() })));
     }

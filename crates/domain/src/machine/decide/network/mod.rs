@@ -5,14 +5,15 @@ mod vif;
 
 use std::collections::BTreeSet;
 
+use crate::machine::rules::network::isolation::in_effect;
 use crate::machine::rules::network::{
     add_network_steps, check_new_system, check_placement, idle_vlan, placement, tenant_bindings,
 };
 use crate::machine::{Event, SealedEvent, State, Subject};
-use crate::model::Problem;
 use crate::model::ids::{CommandId, NodeId};
 use crate::model::network::{Backend, Binding, Move, Network, Placement, Reset, Switchport};
 use crate::model::node::{Node, Plan, PlanKind, PowerTarget, ProvisionState};
+use crate::model::{FeatureLevel, Problem};
 
 pub(super) use self::edits::{check_delete, check_edits, detach_vifs};
 pub(super) use self::vif::{attach, detach};
@@ -49,6 +50,7 @@ pub(super) fn step_started(
     let runs_agent = match (&attachment.applied, &attachment.pending) {
         // The operator asserts that a system is running, regardless of the backup.
         _ if attachment.is_stale && plan.kind == PlanKind::Adopt => false,
+        _ if state.may_run_agent(node) => true,
         (Some(applied), _) => applied.network.is_service(),
         (None, Some(pending)) => !pending.is_live,
         (None, None) => node.machine.idle.is_some(),
@@ -124,7 +126,9 @@ fn start(
     {
         let is_listed = resets.iter().any(|it| it.binding == *binding);
         if !is_listed && !is_idle(binding) && !target.bindings.contains(binding) {
-            resets.push(Reset { binding: binding.clone(), is_confirmed });
+            let user = in_effect(state, node).find(|it| it.0 == binding).map(|it| it.1);
+            let user = user.filter(|_| state.feature_level >= FeatureLevel::ISOLATES_TENANTS);
+            resets.push(Reset { binding: binding.clone(), is_confirmed, user });
         }
     }
     let supersedes = attachment.due_move().is_some();
@@ -166,7 +170,10 @@ fn correct(state: &State, command: CommandId, node: &Node, has_request: bool) ->
         return update_usage(state, node, backend);
     };
     // After a restore, a machine that the backup has as unused may be running for a tenant.
-    if (attachment.is_stale || state.is_held(node.id)) && !has_request {
+    let is_deployed_since = state.feature_level >= FeatureLevel::ISOLATES_TENANTS
+        && network == Network::Tenant
+        && !state.parts(node.id).system.is_from_backup;
+    if (attachment.is_stale || (state.is_held(node.id) && !is_deployed_since)) && !has_request {
         return None;
     }
     let started = placement(state, node, backend, network).and_then(|target| {

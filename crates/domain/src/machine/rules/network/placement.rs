@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::settings::not_configured;
-use super::{check_cables, configured_network, service_url, vlans};
+use super::{check_cables, configured_network, isolation, level_6, service_url, vlans};
 use crate::machine::State;
 use crate::model::json::JsonMap;
 use crate::model::network::{
@@ -11,7 +11,7 @@ use crate::model::network::{
 };
 use crate::model::node::Node;
 use crate::model::port::{Port, PortSpec};
-use crate::model::{Problem, Reason};
+use crate::model::{FeatureLevel, Problem, Reason};
 
 /// The settings for `network`. Needs the whole state: a share lacks port groups and other nodes.
 pub(crate) fn placement(
@@ -129,10 +129,17 @@ pub(crate) fn check_placement(
     if backend.separates() {
         check_exclusive(state, node)?;
     }
-    if backend == Backend::SwitchService && target.network == Network::Tenant {
-        vlans::check_tenant(state, node)?;
+    let is_for_tenant = target.network == Network::Tenant;
+    if state.feature_level >= FeatureLevel::ISOLATES_TENANTS {
+        isolation::check_target(state, node, target)?;
+        if backend == Backend::SwitchService && is_for_tenant {
+            vlans::check_not_left_over(state, node)
+                .map_err(|it| isolation::left_over(state, node, it))?;
+        }
+    } else if backend == Backend::SwitchService && is_for_tenant {
+        level_6::check_tenant(state, node)?;
     } else if backend == Backend::SwitchService {
-        vlans::check_vacant(state, node, target)?;
+        level_6::check_vacant(state, node, target)?;
     }
     let is_agent_cut_off = target.network.is_service()
         && target.network != Network::Inspection
@@ -160,7 +167,8 @@ pub(crate) fn check_new_system(
     let vifs = &state.attachment(node.id).vifs;
     if let Some(vif) = vifs.iter().find(|vif| vif.is_left_over(&node.spec)) {
         let id = &vif.id;
-        return Err(not_configured(format!("VIF {id} is an earlier tenant's; detach it")));
+        let problem = not_configured(format!("VIF {id} is an earlier tenant's; detach it"));
+        return Err(isolation::left_over(state, node, problem));
     }
     if backend.has_vifs() && vifs.is_empty() {
         let message = "the node has no VIF; attach one with `bessemer node vif attach`";

@@ -1,13 +1,14 @@
-//! The VLANs that the switch service sets, and the rules that give each to one tenant.
+//! The VLANs that the switch service sets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use super::configured_network;
+use super::isolation::holder;
 use super::settings::not_configured;
+use super::{configured_network, level_6};
 use crate::machine::State;
-use crate::model::ids::NodeId;
+
 use crate::model::network::{
-    Backend, Binding, Link, Mode, Network, Placement, Switchport, Usage, parse_vlans,
+    Backend, Binding, Link, Mode, Network, Switchport, Usage, parse_vlans,
 };
 use crate::model::node::Node;
 use crate::model::port::PortSpec;
@@ -69,7 +70,7 @@ pub(super) fn bindings(
     Ok(bindings)
 }
 
-fn tenant_settings(state: &State, node: &Node) -> BTreeMap<String, Switchport> {
+pub(super) fn tenant_settings(state: &State, node: &Node) -> BTreeMap<String, Switchport> {
     let ports = state.ports().of(node.id).map(|port| &port.spec);
     ports.filter_map(|port| Some((port.address.to_string(), Switchport::of(port).ok()??))).collect()
 }
@@ -87,48 +88,6 @@ pub(super) fn usage(state: &State, node: &Node, network: Network) -> Option<Usag
     Some(usage).filter(|it| !it.ports.is_empty())
 }
 
-/// The settings of all nodes but one, as they are applied or being applied.
-fn placements(state: &State, except: Option<NodeId>) -> impl Iterator<Item = &Placement> {
-    let others = state.attachments().filter(move |(id, _)| Some(*id) != except);
-    others.filter_map(|(_, attachment)| attachment.latest())
-}
-
-/// The VLANs on which systems run, with their projects.
-fn tenant_vlans(state: &State, except: Option<NodeId>) -> impl Iterator<Item = (u16, &str)> {
-    let tenants = placements(state, except).filter(|it| it.network == Network::Tenant);
-    tenants.filter_map(|it| it.usage.as_ref()).flat_map(|usage| {
-        let vlans = usage.ports.values().flat_map(Switchport::vlans);
-        vlans.map(|vlan| (vlan, usage.project.as_str()))
-    })
-}
-
-fn placed_vlans(placement: &Placement) -> impl Iterator<Item = u16> {
-    let settings = placement.bindings.iter().filter_map(|binding| match binding {
-        Binding::Vlans { setting, .. } => Some(setting),
-        Binding::ServicePort { .. } | Binding::Vif { .. } => None,
-    });
-    settings.flat_map(Switchport::vlans)
-}
-
-/// Checks that no system runs on the VLANs of a service or idle network.
-pub(super) fn check_vacant(
-    state: &State,
-    node: &Node,
-    placement: &Placement,
-) -> Result<(), Problem> {
-    let wanted: BTreeSet<_> = placed_vlans(placement).collect();
-    match tenant_vlans(state, Some(node.id)).find(|(vlan, _)| wanted.contains(vlan)) {
-        None => Ok(()),
-        Some((vlan, _)) => {
-            let network = placement.network;
-            let message = format!(
-                "the {network} network has VLAN {vlan}, on which a tenant's system runs; give it another"
-            );
-            Err(Problem { reason: Reason::NetworkOfAnother, message })
-        }
-    }
-}
-
 /// Checks a new site setting, if it is the VLAN of a service or idle network.
 pub(crate) fn check_site_vlan(state: &State, site: &Site, key: &str) -> Result<(), Invalid> {
     let services = Network::SERVICES.into_iter().filter_map(vlan_key);
@@ -143,7 +102,7 @@ pub(crate) fn check_site_vlan(state: &State, site: &Site, key: &str) -> Result<(
         rivals.into_iter().find(|key| site.setting(*key).is_some_and(|it| it.vlans().any(has)));
     let reason = match rival {
         Some(rival) => format!("shares a VLAN with {rival}; give another"),
-        None if tenant_vlans(state, None).any(|(vlan, _)| has(vlan)) => {
+        None if level_6::refuses_site_vlans(state, has) => {
             "has a VLAN on which a tenant's system runs; give another".to_owned()
         }
         None => return Ok(()),
@@ -151,51 +110,33 @@ pub(crate) fn check_site_vlan(state: &State, site: &Site, key: &str) -> Result<(
     Err(Invalid::new(key, &setting.to_string(), reason))
 }
 
-/// Checks that the VLANs on the node's ports are neither the site's nor another project's.
-pub(super) fn check_tenant(state: &State, node: &Node) -> Result<(), Problem> {
-    let mut settings = tenant_settings(state, node).into_iter();
-    settings.try_for_each(|(address, setting)| check_tenant_port(state, node, &address, &setting))
-}
+/// Events store the text.
+pub(super) const USED_BEFORE: &str = "which the node's previous tenant used; an operator must give \
+                                      another VLAN, or remove the switchport and set it again";
 
-/// [`check_tenant`] for the setting of one port.
-pub(crate) fn check_tenant_port(
-    state: &State,
-    node: &Node,
-    address: &str,
-    setting: &Switchport,
-) -> Result<(), Problem> {
+/// Checks that no port still has the setting of an earlier tenant.
+pub(super) fn check_not_left_over(state: &State, node: &Node) -> Result<(), Problem> {
     let tenant = state.user_of(node);
-    let is_another = |project: &str| !tenant.is_empty() && !project.is_empty() && project != tenant;
-    let shared = parse_vlans(state.site().value(SHARED_VLANS.name)).unwrap_or_default();
-    let taken = tenant_vlans(state, Some(node.id)).filter(|(_, project)| is_another(project));
-    let taken: BTreeSet<_> = taken.map(|(vlan, _)| vlan).collect();
-    let reserved = reserved_vlans(state, node);
     let last = state.attachment(node.id).latest().and_then(|it| it.usage.as_ref());
-    let is_unedited =
-        last.is_some_and(|it| is_another(&it.project) && it.ports.get(address) == Some(setting));
-
-    for vlan in setting.vlans() {
-        let finding = if let Some(network) = reserved.get(&vlan) {
-            format!("which is the {network} network; give the tenant another VLAN")
-        } else if shared.contains(&vlan) {
-            continue;
-        } else if taken.contains(&vlan) {
-            format!("which another project uses; give another VLAN, or add it to {SHARED_VLANS}")
-        } else if is_unedited {
-            "which the node's previous tenant used; an operator must give another VLAN, or remove \
-             the switchport and set it again"
-                .to_owned()
-        } else {
-            continue;
-        };
-        let message = format!("port {address} has VLAN {vlan}, {finding}");
-        return Err(Problem { reason: Reason::NetworkOfAnother, message });
+    let is_of_another = |usage: &&Usage| {
+        let project = holder(state, node, &usage.project);
+        !tenant.is_empty() && !project.is_empty() && project != tenant
+    };
+    let Some(last) = last.filter(is_of_another) else { return Ok(()) };
+    let shared = parse_vlans(state.site().value(SHARED_VLANS.name)).unwrap_or_default();
+    for (address, setting) in tenant_settings(state, node) {
+        if last.ports.get(&address) == Some(&setting)
+            && let Some(vlan) = setting.vlans().find(|vlan| !shared.contains(vlan))
+        {
+            let message = format!("port {address} has VLAN {vlan}, {USED_BEFORE}");
+            return Err(Problem { reason: Reason::NetworkOfAnother, message });
+        }
     }
     Ok(())
 }
 
-/// The idle and service VLANs of the node and of the site, and those that other nodes are on.
-fn reserved_vlans(state: &State, node: &Node) -> BTreeMap<u16, Network> {
+/// The idle and service VLANs that the site and the node configure.
+pub(super) fn configured_vlans(state: &State, node: &Node) -> BTreeMap<u16, Network> {
     let mut reserved = BTreeMap::new();
     for network in Network::SERVICES.into_iter().chain([Network::Idle]) {
         let of_site = vlan_key(network).and_then(|key| state.site().setting(key));
@@ -207,11 +148,6 @@ fn reserved_vlans(state: &State, node: &Node) -> BTreeMap<u16, Network> {
                     *name = network;
                 }
             }
-        }
-    }
-    for placement in placements(state, Some(node.id)).filter(|it| it.network != Network::Tenant) {
-        for vlan in placed_vlans(placement) {
-            reserved.entry(vlan).or_insert(placement.network);
         }
     }
     reserved

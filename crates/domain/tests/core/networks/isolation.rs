@@ -1,0 +1,262 @@
+//! The invariants that keep tenants apart, and the states of older versions that break them.
+
+use bessemer_domain::machine::rules::network::isolation::conflicts;
+use bessemer_domain::model::node::{BootOnce, ManagementChange};
+use bessemer_domain::queries::access::{check_change, check_console, check_console_input};
+use bessemer_domain::queries::network::may_start_agent;
+
+use super::*;
+use crate::handovers::{allocate, with_key};
+
+fn own(world: &mut World, project: &str) -> Outcome {
+    world.update(FieldChange::Owner(project.to_owned()))
+}
+
+/// Adds a node on which its owner `site` has deployed a system.
+fn add_owners_system(world: &mut World, number: u8, vlan: u16) {
+    add_available(world, number, "", vlan);
+    own(world, "site").unwrap();
+    run_deploy(world);
+    assert_eq!(world.node().provision.state, ProvisionState::Active);
+}
+
+fn shared_networks(world: &World) -> Vec<String> {
+    conflicts(&world.state, world.state.nodes()).iter().map(|it| it.segment.to_string()).collect()
+}
+
+#[test]
+fn vlan_is_in_use_until_the_port_has_left_it() {
+    let mut world = active();
+    let red = world.subject;
+    set_vlan(&mut world, 101).unwrap();
+    fail_move(&mut world);
+    add_available(&mut world, 2, "blue", 100);
+    let blue = world.subject;
+    run_deploy(&mut world);
+    assert_eq!(reason(&world), "NETWORK_OF_ANOTHER");
+
+    world.subject = red;
+    power(&mut world, PowerTarget::On);
+    world.settle();
+    world.subject = blue;
+    run_deploy(&mut world);
+    assert!(applied(&world).ends_with("=100"), "{}", applied(&world));
+}
+
+#[test]
+fn handover_takes_the_vlan_along_unless_another_system_is_on_it() {
+    let mut world = site();
+    add_owners_system(&mut world, 1, 100);
+    add_owners_system(&mut world, 2, 100);
+    let error = world.update(FieldChange::Lessee("red".to_owned())).unwrap_err().to_string();
+    assert!(error.contains("VLAN 100, which another project uses"), "{error}");
+    set_vlan(&mut world, 101).unwrap();
+    world.settle();
+    lease(&mut world, "red");
+    run(&mut world, ProvisionVerb::Rebuild(Some(Box::new(deployment()))));
+    assert!(applied(&world).ends_with("=101") && world.node().last_error.is_none());
+}
+
+#[test]
+fn shared_vlan_of_level_6_is_reported_and_can_be_repaired() {
+    let mut world = site_at(FeatureLevel::BINDS_ORDERS);
+    add_owners_system(&mut world, 1, 100);
+    add_owners_system(&mut world, 2, 100);
+    lease(&mut world, "red");
+    let mut world = world.upgraded();
+    assert_eq!(shared_networks(&world), ["VLAN 100", "VLAN 100"]);
+
+    world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
+    set_vlan(&mut world, 101).unwrap();
+    world.settle();
+    assert_eq!(shared_networks(&world), [""; 0]);
+}
+
+#[test]
+fn former_tenants_system_gets_no_new_vlan_by_any_road() {
+    let changes: [fn(&mut World); 3] = [
+        |world| lease(world, ""),
+        |world| {
+            world.verb(ProvisionVerb::Rescue { password_hash: "hash".to_owned() }).unwrap();
+            world.begin(Step::Rescue);
+            fail_step(world);
+            world.settle();
+            lease(world, "blue");
+        },
+        |world| {
+            run(world, ProvisionVerb::Undeploy);
+            add_owners_system(world, 2, 101);
+            own(world, "other-site").unwrap();
+        },
+    ];
+    for (index, change) in changes.into_iter().enumerate() {
+        let mut world = active();
+        change(&mut world);
+        let error = set_vlan(&mut world, 200).unwrap_err().to_string();
+        assert!(error.contains("undeploy"), "{index}: {error}");
+    }
+}
+
+#[test]
+fn any_change_of_tenant_detaches_the_vifs_of_an_unused_node() {
+    for change in [FieldChange::Lessee("red".to_owned()), FieldChange::Owner("red".to_owned())] {
+        let mut world = site();
+        add_node(&mut world, 2, "neutron", Some("p2"));
+        vifs::attach(&mut world, "a").unwrap();
+        world.update(change).unwrap();
+        assert_eq!(attachment(&world).vifs, []);
+    }
+}
+
+#[test]
+fn console_is_closed_to_later_tenants_until_the_node_is_cleaned() {
+    let may_open =
+        |world: &World, project| check_console(Some(project), &world.state, world.node()).is_ok();
+    let mut world = site();
+    add_owners_system(&mut world, 1, 100);
+    lease(&mut world, "red");
+    assert!(may_open(&world, "red"));
+    lease(&mut world, "blue");
+    assert!(!may_open(&world, "blue") && may_open(&world, "site"));
+    own(&mut world, "other-site").unwrap();
+    assert!(!may_open(&world, "other-site"));
+    run(&mut world, ProvisionVerb::Undeploy);
+    assert!(may_open(&world, "blue") && may_open(&world, "other-site"));
+}
+
+#[test]
+fn project_cannot_type_on_a_machine_on_a_service_network() {
+    let may_type =
+        |world: &World, project| check_console_input(project, &world.state, world.node()).is_ok();
+    let mut world = available();
+    deploy(&mut world, deployment());
+    world.begin(Step::WriteImage);
+    assert!(!may_type(&world, Some("red")) && may_type(&world, None));
+    world.report(StepReport::Completed(Box::new(crate::world::result_of(Step::WriteImage))));
+    world.settle();
+    assert!(may_type(&world, Some("red")));
+}
+
+#[test]
+fn disk_must_be_selected_until_a_step_has_booted_the_system() {
+    let mut world = available();
+    assert!(may_start_agent(&world.state, world.node()));
+    run_deploy(&mut world);
+    assert!(!may_start_agent(&world.state, world.node()));
+}
+
+#[test]
+fn operators_rebuild_hands_a_machine_over_only_once_it_has_replaced_the_system() {
+    let may_open = |world: &World| check_console(Some("blue"), &world.state, world.node()).is_ok();
+    let rebuild = |spec| ProvisionVerb::Rebuild(Some(Box::new(spec)));
+    let mut world = World::available().upgraded();
+    lease(&mut world, "red");
+    run_deploy(&mut world);
+    lease(&mut world, "blue");
+    run(&mut world, rebuild(crate::world::ramdisk()));
+    assert!(!may_open(&world));
+    world.verb(rebuild(with_key("blue", None))).unwrap();
+    world.begin(Step::WriteImage);
+    fail_step(&mut world);
+    world.settle();
+    assert!(!may_open(&world));
+    run(&mut world, rebuild(with_key("blue", None)));
+    assert!(may_open(&world));
+}
+
+#[test]
+fn vlan_stays_reserved_while_its_system_is_on_a_service_network() {
+    let mut world = active();
+    world.verb(ProvisionVerb::Service(vec![crate::world::requested("burn_in", 1)])).unwrap();
+    world.begin(crate::world::plugin_step("burn_in", 1));
+    assert!(applied(&world).starts_with("servicing"), "{}", applied(&world));
+    add_available(&mut world, 2, "blue", 100);
+    run_deploy(&mut world);
+    assert_eq!(reason(&world), "NETWORK_OF_ANOTHER");
+}
+
+#[test]
+fn system_stays_closed_whatever_the_leases_in_between() {
+    let may_open =
+        |world: &World, project| check_console(Some(project), &world.state, world.node()).is_ok();
+    let mut world = World::active(deployment()).upgraded();
+    ["red", "", "blue"].into_iter().for_each(|project| lease(&mut world, project));
+    assert!(!may_open(&world, "blue"));
+
+    let mut world = site();
+    add_owners_system(&mut world, 1, 100);
+    own(&mut world, "blue").unwrap();
+    lease(&mut world, "site");
+    assert!(!may_open(&world, "blue") && may_open(&world, "site"));
+}
+
+#[test]
+fn medium_of_a_tenant_closes_the_machine_until_it_is_cleaned() {
+    let may_open = |world: &World| check_console(Some("blue"), &world.state, world.node()).is_ok();
+    for give in [FieldChange::Lessee, FieldChange::Owner] {
+        let mut world = World::available().upgraded();
+        world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
+        world.update(give("red".to_owned())).unwrap();
+        let change = ManagementChange::VirtualMedia(Some("http://red/live.iso".to_owned()));
+        let node = world.subject;
+        world.expect(CommandBody::SetManagement { node, expected_version: None, change });
+        world.settle();
+        world.update(give("blue".to_owned())).unwrap();
+        crate::standby::stage(&mut world, deployment()).unwrap();
+        world.settle();
+        assert!(!may_open(&world) && !allocate(&mut world, 1));
+        run(&mut world, ProvisionVerb::Manage);
+        run(&mut world, ProvisionVerb::Provide);
+        assert!(may_open(&world) && allocate(&mut world, 2));
+    }
+}
+
+#[test]
+fn new_owner_does_not_inherit_the_secrets_of_the_instance_info() {
+    let mut world = World::available().upgraded();
+    own(&mut world, "red").unwrap();
+    for key in ["configdrive", "image_pull_secret", "image_source"] {
+        world.update(FieldChange::InstanceInfoKey(key.to_owned(), Some("text".into()))).unwrap();
+    }
+    own(&mut world, "blue").unwrap();
+    assert_eq!(world.node().spec.instance_info.keys().collect::<Vec<_>>(), ["image_source"]);
+}
+
+#[test]
+fn disk_must_be_selected_for_a_node_that_was_cleaned_before_the_upgrade() {
+    let mut world = site_at(FeatureLevel::BINDS_ORDERS);
+    add_available(&mut world, 1, "red", 100);
+    let world = world.upgraded();
+    assert!(may_start_agent(&world.state, world.node()));
+}
+
+#[test]
+fn new_owner_cannot_choose_what_an_earlier_system_boots() {
+    let mut world = site();
+    add_owners_system(&mut world, 1, 100);
+    own(&mut world, "blue").unwrap();
+    let node = world.subject;
+    let device = Some(BootOnce::Network);
+    for (target, boot_device, is_allowed) in [
+        (PowerTarget::Reboot, None, true),
+        (PowerTarget::Reboot, device, false),
+        (PowerTarget::Nmi, None, false),
+    ] {
+        let body = CommandBody::SetPower {
+            node,
+            expected_version: None,
+            target,
+            limit_seconds: None,
+            boot_device,
+        };
+        assert_eq!(
+            check_change(Some("blue"), &world.state, node, &body).is_ok(),
+            is_allowed,
+            "{body:?}"
+        );
+    }
+    let changes = vec![FieldChange::BootDevice(device)];
+    let body = CommandBody::UpdateNode { node, expected_version: None, changes };
+    let error = check_change(Some("blue"), &world.state, node, &body).unwrap_err().to_string();
+    assert!(error.contains("earlier tenant's system"), "{error}");
+}
