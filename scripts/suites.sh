@@ -70,6 +70,7 @@ suite import release programs "import of a site from a real Ironic" tests/ironic
 suite bmc-requests release programs "the Redfish requests of a deployment, beside a real Ironic" tests/ironic/run-bmc-requests
 suite simulation release nothing "1,000 seeds of the simulation" scripts/simulate
 suite search release nothing "1,000 random command sequences against a model of the machines" "scripts/simulate search"
+suite search-tenants release nothing "1,000 such sequences among several projects" "scripts/simulate search --tenants"
 suite same-core release nothing "the core against that of 93a28b3b, byte for byte" scripts/compare-core
 suite model-long release programs "orders in a changing world: 30 minutes of new seeds" "tests/model/run --minutes 30"
 suite chaos release programs "ten minutes of faults on real processes" scripts/chaos

@@ -11,6 +11,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
+use bessemer_domain::FeatureLevel;
 use bessemer_simulation::compare::{self, Release};
 use bessemer_simulation::run;
 use bessemer_simulation::search::{Coverage, Sequence};
@@ -39,6 +40,9 @@ enum Mode {
         /// Go on after a violation, and count the seeds that show each kind.
         #[arg(long)]
         keep_going: bool,
+        /// The work of several projects, with the invariants of isolation.
+        #[arg(long)]
+        tenants: bool,
     },
     /// Give the sequences of the search to this core and to a release's, and compare the bytes.
     Compare {
@@ -67,12 +71,14 @@ fn main() -> ExitCode {
             }
             Ok(())
         }),
-        Some(Mode::Search { keep_going: true }) => count_violations(first, count),
-        Some(Mode::Search { keep_going: false }) => {
+        Some(Mode::Search { keep_going: true, tenants }) => {
+            count_violations(first, count, *tenants)
+        }
+        Some(Mode::Search { keep_going: false, tenants }) => {
             let total = Mutex::new(Coverage::default());
             let passed = for_each_seed(first, count, |seed| {
                 let mut coverage = Coverage::default();
-                let checked = Sequence::new(seed).check(&mut coverage);
+                let checked = sequence(seed, *tenants).check(&mut coverage);
                 commands.fetch_add(coverage.commands(), Ordering::Relaxed);
                 total.lock().expect("nothing panics while it holds the lock").add(&coverage);
                 checked
@@ -99,11 +105,15 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
+const fn sequence(seed: u64, tenants: bool) -> Sequence {
+    if tenants { Sequence::of_tenants(seed, FeatureLevel::SUPPORTED) } else { Sequence::new(seed) }
+}
+
 /// Prints each kind of violation with its first seed. Returns whether there is none.
-fn count_violations(first: u64, count: u64) -> bool {
+fn count_violations(first: u64, count: u64, tenants: bool) -> bool {
     let mut kinds = BTreeMap::new();
     for seed in first..first + count {
-        for violation in Sequence::new(seed).violations() {
+        for violation in sequence(seed, tenants).violations() {
             kinds.entry(violation).or_insert((0, seed)).0 += 1;
         }
     }

@@ -79,3 +79,35 @@ fn invariants_on_orders_find_the_faults_of_level_6() {
     }
     panic!("not found: {missing:?}");
 }
+
+#[test]
+fn invariants_of_isolation_find_the_faults_of_level_6() {
+    let mut missing = vec![
+        "a project reaches the disks that another one has used",
+        "a system has another project's VIF",
+        "a network is given to another project before a port has left it",
+        "a change of lessee or owner puts two projects on one network",
+        "a former tenant's system is given a new network",
+        "the network of an adopted system is given to another project",
+        "the agent runs on a tenant's network",
+    ];
+    // Known seeds are tried first, to save time.
+    for seed in [1, 3, 4, 6, 21, 101, 167].into_iter().chain(0..1000) {
+        let found = Sequence::of_tenants(seed, FeatureLevel::BINDS_ORDERS).violations();
+        missing.retain(|fault| found.iter().all(|(_, message)| message != fault));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("not found: {missing:?}");
+}
+
+#[test]
+fn search_among_tenants_breaks_no_invariant() {
+    for seed in 0..40 {
+        let sequence = Sequence::of_tenants(seed, FeatureLevel::SUPPORTED);
+        if let Err(counterexample) = sequence.check(&mut Coverage::default()) {
+            panic!("{counterexample}");
+        }
+    }
+}

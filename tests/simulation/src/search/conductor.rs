@@ -1,5 +1,6 @@
 //! A model of the conductors: each call does one piece of the work that the state asks for.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
@@ -9,7 +10,7 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::queries::effects::{Effect, effect};
-use bessemer_domain::queries::network::check_start;
+use bessemer_domain::queries::network::{check_start, may_start_agent};
 use bessemer_domain::{CommandBody, Reason, Timestamp};
 
 use super::fleet::{MACHINES, PORTS, Running, machine_of, switch_port};
@@ -182,7 +183,13 @@ impl Run {
     pub(super) fn start_system(&mut self, node: &Node, machine: usize) -> Result<(), StepFailure> {
         check_start(&self.state, node)
             .map_err(|message| StepFailure(Reason::NetworkFailed, message))?;
-        self.machines[machine].boot_system();
+        self.machines[machine].boots_agent &= !may_start_agent(&self.state, node);
+        if self.machines[machine].boots_agent {
+            self.machines[machine].boot_agent(&mut self.rng);
+        } else {
+            self.machines[machine].boot_system();
+        }
+        self.oracle.judge_isolation(&self.state, &self.machines);
         Ok(())
     }
 
@@ -220,22 +227,42 @@ impl Run {
         Ok(self.machines[machine].power())
     }
 
-    /// Makes the calls of the node's pending move. Returns whether the machine may keep running.
-    pub(super) fn move_ports(&mut self, node: NodeId) -> bool {
-        let Some(due) = self.state.attachment(node).due_move().cloned() else { return true };
-        let resets = due.resets.iter().map(|reset| (&reset.binding, due.idle_vlan));
-        let settings = due.target.bindings.iter().map(|binding| (binding, None));
-        for (binding, vlan) in resets.chain(settings) {
-            let Binding::Vlans { link, setting } = binding else { continue };
-            if self.is_sabotaged(Sabotage::SwitchDropsCalls) && self.chance(30) {
-                continue;
+    /// Makes the calls of the node's pending move.
+    pub(super) fn move_ports(&mut self, node: NodeId) {
+        let Some(due) = self.state.attachment(node).due_move().cloned() else { return };
+        let own = self.state.node(node).and_then(machine_of);
+        let resets = due.resets.iter().map(|reset| (&reset.binding, true));
+        for (binding, is_reset) in resets.chain(due.target.bindings.iter().map(|it| (it, false))) {
+            match (binding, own.map(|it| &mut self.machines[it])) {
+                (Binding::Vlans { link, setting }, _) => {
+                    let vlan = due.idle_vlan.filter(|_| is_reset).unwrap_or(setting.native_vlan);
+                    self.set_vlan(&link.port_id, vlan);
+                }
+                (Binding::Vif { id, .. }, Some(machine)) => bind(&mut machine.vifs, id, is_reset),
+                (Binding::ServicePort { address, .. }, Some(machine)) => {
+                    bind(&mut machine.service_ports, &address.to_string(), is_reset);
+                }
+                _ => {}
             }
-            let mut ports = (0..MACHINES).flat_map(|it| (0..PORTS).map(move |port| (it, port)));
-            if let Some((machine, port)) = ports.find(|it| switch_port(it.0, it.1) == link.port_id)
-            {
-                self.machines[machine].vlans[port] = vlan.unwrap_or(setting.native_vlan);
-            }
+            self.oracle.judge_isolation(&self.state, &self.machines);
         }
-        due.is_live
+    }
+
+    fn set_vlan(&mut self, name: &str, vlan: u16) {
+        if self.is_sabotaged(Sabotage::SwitchDropsCalls) && self.chance(30) {
+            return;
+        }
+        let mut ports = (0..MACHINES).flat_map(|it| (0..PORTS).map(move |port| (it, port)));
+        if let Some((machine, port)) = ports.find(|it| switch_port(it.0, it.1) == name) {
+            self.machines[machine].vlans[port] = vlan;
+        }
+    }
+}
+
+fn bind(bound: &mut BTreeSet<String>, port: &str, is_reset: bool) {
+    if is_reset {
+        bound.remove(port);
+    } else {
+        bound.insert(port.to_owned());
     }
 }

@@ -1,7 +1,7 @@
 //! The physical machines: their disks, power and switch ports. Nothing here uses a rule of the
 //! core.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{
@@ -18,6 +18,17 @@ pub(super) const DISKS: usize = 3;
 pub(super) const PORTS: usize = 2;
 /// With this, a BMC's address has a second spelling.
 pub(super) const DOMAIN: &str = ".example";
+
+/// The lowest VLAN of a tenant. The idle VLANs are below the service VLANs.
+pub(super) const TENANT_VLAN: u16 = 100;
+const SERVICE_VLAN: u16 = 10;
+
+/// A tenant's network.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Segment {
+    Vlan(u16),
+    Vif(String),
+}
 
 /// What a disk holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,6 +60,16 @@ pub(super) struct Machine {
     pub(super) running: Running,
     /// The untagged VLAN of each switch port.
     pub(super) vlans: [u16; PORTS],
+    /// The tenants' Neutron ports that are bound to it.
+    pub(super) vifs: BTreeSet<String>,
+    /// The MAC addresses for which Neutron has a port on a service network.
+    pub(super) service_ports: BTreeSet<String>,
+    /// Whether the BMC keeps the agent's boot device for later starts.
+    pub(super) keeps_boot_device: bool,
+    /// Whether the next start boots the agent.
+    pub(super) boots_agent: bool,
+    /// Whether the running agent has become a rescue system.
+    pub(super) is_rescuing: bool,
     pub(super) boot_mode: BootMode,
     /// Whether the BMC was reset, and reports no identity until the machine has started.
     pub(super) is_bmc_blank: bool,
@@ -85,6 +106,11 @@ impl Machine {
             order: std::array::from_fn(|disk| disk),
             running: Running::Off,
             vlans: [1; PORTS],
+            vifs: BTreeSet::new(),
+            service_ports: BTreeSet::new(),
+            keeps_boot_device: false,
+            boots_agent: false,
+            is_rescuing: false,
             boot_mode: BootMode::Uefi,
             is_bmc_blank: false,
         }
@@ -119,6 +145,16 @@ impl Machine {
             && (self.has_uuid() || machine_of(node) == Some(self.index))
     }
 
+    pub(super) fn tenant_networks(&self) -> BTreeSet<Segment> {
+        let vlans = self.vlans.into_iter().filter(|vlan| *vlan >= TENANT_VLAN).map(Segment::Vlan);
+        vlans.chain(self.vifs.iter().cloned().map(Segment::Vif)).collect()
+    }
+
+    pub(super) fn is_on_service_network(&self) -> bool {
+        !self.service_ports.is_empty()
+            || self.vlans.iter().any(|vlan| (SERVICE_VLAN..TENANT_VLAN).contains(vlan))
+    }
+
     pub(super) fn power(&self) -> PowerState {
         if self.running == Running::Off { PowerState::Off } else { PowerState::On }
     }
@@ -126,6 +162,8 @@ impl Machine {
     pub(super) fn boot_agent(&mut self, rng: &mut Rng) {
         rng.shuffle(&mut self.order);
         self.running = Running::Agent;
+        self.boots_agent = self.keeps_boot_device;
+        self.is_rescuing = false;
         self.is_bmc_blank = false;
     }
 

@@ -25,12 +25,24 @@ use self::run::Run;
 use crate::Sabotage;
 use crate::invariants::Violation;
 
+/// The actions from which a sequence is drawn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Mix {
+    /// Every kind of command, with wrong addresses and links too.
+    All,
+    /// The work of several projects on correctly wired machines, with the invariants of isolation.
+    Tenants,
+}
+
 /// The parameters of one sequence.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Sequence {
     /// Determines all actions.
     pub seed: u64,
+    /// The kinds of actions.
+    pub mix: Mix,
     /// The number of actions. Each sends one command or a few.
     pub actions: usize,
     /// The cluster's first feature level.
@@ -49,6 +61,8 @@ pub struct Sequence {
 pub struct Counterexample {
     /// The seed of the original sequence.
     pub seed: u64,
+    /// The kinds of actions in that sequence.
+    pub mix: Mix,
     /// The name of the invariant.
     pub invariant: &'static str,
     /// The observation that contradicts it.
@@ -66,6 +80,7 @@ impl Sequence {
     pub const fn new(seed: u64) -> Self {
         Self {
             seed,
+            mix: Mix::All,
             actions: 2000,
             level: if seed.is_multiple_of(2) {
                 FeatureLevel::BINDS_ORDERS
@@ -78,12 +93,26 @@ impl Sequence {
         }
     }
 
+    /// A sequence of [`Mix::Tenants`] that stays at one feature level.
+    #[must_use]
+    pub const fn of_tenants(seed: u64, level: FeatureLevel) -> Self {
+        Self {
+            mix: Mix::Tenants,
+            actions: 400,
+            level,
+            highest_level: level,
+            // The machines change outside of the core, which those invariants do not model.
+            orders_level: FeatureLevel(u32::MAX),
+            ..Self::new(seed)
+        }
+    }
+
     /// Runs the sequence, and adds what it reaches to `coverage`.
     ///
     /// # Errors
     /// The first broken invariant, after shrinking.
     pub fn check(&self, coverage: &mut Coverage) -> Result<(), Counterexample> {
-        let actions = generate::actions(self.seed, self.actions);
+        let actions = generate::actions(self);
         let mut run = Run::new(self);
         let broken = first_violation(&mut run, &actions);
         coverage.add(&run.coverage);
@@ -103,6 +132,7 @@ impl Sequence {
             message: violation.what,
             actions: shortest.len(),
             trace: run.trace.unwrap_or_default(),
+            mix: self.mix,
         })
     }
 
@@ -113,7 +143,7 @@ impl Sequence {
         let mut run = Run::new(self);
         run.set_up();
         let mut found = BTreeSet::new();
-        for action in generate::actions(self.seed, self.actions) {
+        for action in generate::actions(self) {
             run.perform(&action);
             found.extend(run.oracle.violation.take().map(|it| (it.invariant, it.what)));
         }
@@ -127,7 +157,7 @@ impl Sequence {
         let mut run = Run::new(self);
         run.inputs = Some(Vec::new());
         run.set_up();
-        generate::actions(self.seed, self.actions).iter().for_each(|action| run.perform(action));
+        generate::actions(self).iter().for_each(|action| run.perform(action));
         run.inputs.unwrap_or_default()
     }
 }
@@ -148,9 +178,10 @@ fn first_violation(run: &mut Run, actions: &[Action]) -> Option<(usize, Violatio
 
 impl fmt::Display for Counterexample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, invariant, message, actions, trace } = self;
+        let Self { seed, mix, invariant, message, actions, trace } = self;
         trace.iter().try_for_each(|line| writeln!(f, "{line}"))?;
         writeln!(f, "seed {seed} broke `{invariant}` in {actions} actions: {message}")?;
-        write!(f, "replay: ./scripts/simulate search --first {seed} --seeds 1")
+        let flag = if *mix == Mix::Tenants { " --tenants" } else { "" };
+        write!(f, "replay: ./scripts/simulate search{flag} --first {seed} --seeds 1")
     }
 }

@@ -39,8 +39,10 @@ impl Run {
         let node = &job.node;
         Ok(Some(match job.step.kind() {
             StepKind::MoveNetwork(_) => {
-                let is_live = self.move_ports(node.id);
-                if is_live { StepResult::Done } else { self.power_off(node, machine) }
+                let is_live = self.state.attachment(node.id).due_move().is_none_or(|it| it.is_live);
+                let result = if is_live { StepResult::Done } else { self.power_off(node, machine) };
+                self.move_ports(node.id);
+                result
             }
             StepKind::VerifyPower => {
                 self.record_boot_mode(job, machine, BootChangeCause::Observed);
@@ -92,10 +94,15 @@ impl Run {
             StepKind::Firmware(step) if step.step.starts_with("raid.") => self.volumes(node),
             StepKind::Firmware(_) => self.update_firmware(job, machine),
             StepKind::Plugin(_) => StepResult::Plugin(JsonMap::new()),
-            StepKind::WriteConfigdrive
-            | StepKind::PrepareInstanceBoot
-            | StepKind::Rescue
-            | StepKind::Wait(_) => StepResult::Done,
+            StepKind::PrepareInstanceBoot => {
+                self.machines[machine].boots_agent = false;
+                StepResult::Done
+            }
+            StepKind::Rescue => {
+                self.machines[machine].is_rescuing = true;
+                StepResult::Done
+            }
+            StepKind::WriteConfigdrive | StepKind::Wait(_) => StepResult::Done,
             StepKind::Hold(_) => return Ok(None),
             StepKind::TearDownCleaning | StepKind::TearDownInspection
                 if node.spec.driver_info.contains_key("fast_track") =>
@@ -120,6 +127,9 @@ impl Run {
             | StepKind::Reboot(_) => {
                 if matches!(job.step, Step::BootRamdisk | Step::Reboot(_)) {
                     self.stop(node, machine, true);
+                }
+                if matches!(job.step, Step::BootInstance | Step::BootRamdisk) {
+                    self.machines[machine].boots_agent = false;
                 }
                 let restored = self.state.boot_settings_to_restore(node.id).and_then(|it| it.mode);
                 if let Some(mode) =

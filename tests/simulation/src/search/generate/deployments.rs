@@ -1,5 +1,7 @@
 //! Deployments of every deploy interface, and lists of steps.
 
+use std::collections::BTreeMap;
+
 use bessemer_domain::model::node::{
     BootcOptions, ConfigDrive, DeployInterface, DeploymentSpec, ImageDownloadSource, ImageInput,
     ImageSpec, Installation, InstallationInput, KernelAndRamdisk, PartitionLayout, RequestedStep,
@@ -50,22 +52,34 @@ fn config_drive(run: &mut Run) -> ConfigDrive {
     }
 }
 
+/// A `direct` deployment without options.
+pub(super) fn plain_deployment() -> DeploymentSpec {
+    DeploymentSpec {
+        image: image("http://images/0", &"ab".repeat(32)),
+        deploy_interface: DeployInterface::Direct,
+        image_download_source: ImageDownloadSource::Local,
+        config_drive: None,
+        root_device: BTreeMap::new(),
+        partitions: None,
+        deploy_steps: Vec::new(),
+        boot_iso: None,
+        bootc: None,
+        network_boot: None,
+        installation: None,
+        boot_timeout_seconds: None,
+    }
+}
+
 pub(super) fn deployment(run: &mut Run) -> Box<DeploymentSpec> {
     let digest = "ab".repeat(32);
     let checksum = run.pick(&[digest.as_str(), &digest, "http://images/SHA256SUMS"]);
     let mut spec = DeploymentSpec {
         image: image(&format!("http://images/{}", run.rng.u8(..3)), checksum),
-        deploy_interface: DeployInterface::Direct,
-        image_download_source: ImageDownloadSource::Local,
         config_drive: run.chance(40).then(|| config_drive(run)),
         root_device: run.chance(25).then(|| disk_hint(run)).into_iter().collect(),
-        partitions: None,
         deploy_steps: if run.chance(20) { steps(run) } else { Vec::new() },
-        boot_iso: None,
-        bootc: None,
-        network_boot: None,
-        installation: None,
         boot_timeout_seconds: run.chance(15).then_some(600),
+        ..plain_deployment()
     };
     let interfaces = [DeployInterface::ALL, &[DeployInterface::Direct; 8]].concat();
     spec.deploy_interface = run.pick(&interfaces);

@@ -9,6 +9,7 @@ mod nodes;
 mod orders;
 mod reports;
 mod resources;
+mod tenants;
 mod valid;
 
 use bessemer_domain::CommandBody;
@@ -17,6 +18,7 @@ use fastrand::Rng;
 pub(super) use self::reports::{report_boot, run_installer};
 use super::fleet::SLOTS;
 use super::run::Run;
+use super::{Mix, Sequence};
 
 /// Sends one command or a few, for the run's current slot.
 type Generator = fn(&mut Run);
@@ -136,22 +138,29 @@ const OTHERS: &[(u32, Generator)] = &[
 
 /// The actions of a sequence. Each sequence omits some kinds and favours others, which reaches more
 /// states than one mix does (swarm testing).
-pub(super) fn actions(seed: u64, count: usize) -> Vec<Action> {
-    let mut rng = Rng::with_seed(seed);
+pub(super) fn actions(sequence: &Sequence) -> Vec<Action> {
+    let mut rng = Rng::with_seed(sequence.seed);
     let mut generators: Vec<Generator> = Vec::new();
     let kinds = KINDS.iter().map(|(_, weight, generator)| (*weight, *generator));
-    for (weight, generator) in kinds.chain(OTHERS.iter().copied()) {
+    let weighted: Vec<_> = match sequence.mix {
+        Mix::All => kinds.chain(OTHERS.iter().copied()).collect(),
+        Mix::Tenants => tenants::ACTIONS.to_vec(),
+    };
+    for (weight, generator) in weighted {
         let factor = if weight >= 200 { 1 } else { [0, 1, 1, 1, 3][rng.usize(..5)] };
         generators.extend(std::iter::repeat_n(generator, weight as usize * factor));
     }
     let action =
         |_| Action { generator: generators[rng.usize(..generators.len())], seed: rng.u64(..) };
-    (0..count).map(action).collect()
+    (0..sequence.actions).map(action).collect()
 }
 
 /// Registers the conductors, configures the networks, and enrolls the nodes.
 pub(super) fn set_up(run: &mut Run) {
     cluster::set_up(run);
+    if run.sequence.mix == Mix::Tenants {
+        return tenants::set_up(run);
+    }
     for slot in 0..SLOTS {
         run.slot = slot;
         nodes::create(run);

@@ -47,7 +47,7 @@ fn link(machine: usize, port: usize) -> PortChange {
     PortChange::LocalLinkConnection(object(link))
 }
 
-fn tenant_vlan(vlan: usize) -> PortChange {
+pub(super) fn tenant_vlan(vlan: usize) -> PortChange {
     let setting = json!({ "mode": "access", "native_vlan": vlan });
     PortChange::ExtraKey("switchport".to_owned(), Some(setting))
 }

@@ -5,6 +5,7 @@
 //! rule cannot agree with itself.
 
 mod inheritance;
+pub(super) mod isolation;
 mod operations;
 mod previews;
 mod systems;
@@ -20,6 +21,7 @@ use bessemer_domain::model::order::Part;
 use bessemer_domain::{CommandBody, Event, FeatureLevel, SealedEvent, State, Subject};
 
 use self::inheritance::Inheritance;
+use self::isolation::Isolation;
 use self::previews::Previews;
 use self::systems::{Systems, writes};
 use super::fleet::{Content, DISKS, Machine, PORTS, machine_of, switch_port};
@@ -44,6 +46,8 @@ pub(super) struct Oracle {
     spared: BTreeSet<(NodeId, usize)>,
     pub(super) systems: Systems,
     pub(super) previews: Previews,
+    /// Only for [`super::Mix::Tenants`], in which the links name the real cables.
+    pub(super) isolation: Option<Isolation>,
     inheritance: Inheritance,
     /// The level from which the invariants on orders must hold.
     orders_level: FeatureLevel,
@@ -84,6 +88,13 @@ impl Oracle {
             self.inheritance.forget_deployments();
         }
         self.level = state.feature_level();
+    }
+
+    /// A switch port has changed, or a machine has started.
+    pub(super) fn judge_isolation(&mut self, state: &State, machines: &[Machine]) {
+        if let Some(Err(violation)) = self.isolation.as_mut().map(|it| it.judge(state, machines)) {
+            self.fail(violation);
+        }
     }
 
     pub(super) fn fail(&mut self, violation: Violation) {
@@ -143,6 +154,8 @@ impl Oracle {
             let Some((old, new)) = before.node(id).zip(after.node(id)) else { continue };
             self.node_changed(&event.record.event, old, new, after, machines);
         }
+        self.isolation.iter_mut().for_each(|it| it.follow(after));
+        self.judge_isolation(after, machines);
         self.note_order(body, before, after, machines);
         self.systems.accepted(body, events, (before, after), machines);
         let verdicts = [

@@ -1,0 +1,237 @@
+//! The actions of several projects, and of an operator who hands machines from one to the next.
+
+use bessemer_domain::CommandBody;
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::network::{Backend, Vif};
+use bessemer_domain::model::node::{
+    DeployInterface, DeploymentSpec, FieldChange, JsonMap, NodeSpec, PowerTarget, ProvisionState,
+    RequestedStep,
+};
+use bessemer_domain::model::port::PortChange;
+use bessemer_domain::queries::access::{check_change, check_console};
+use serde_json::json;
+
+use super::deployments::plain_deployment;
+use super::nodes::{self, object};
+use super::resources::{name, tenant_vlan, wire_ports};
+use super::{Generator, orders};
+use crate::search::fleet::{PORTS, SLOTS, Segment, TENANT_VLAN, bmc_address};
+use crate::search::oracle::isolation::{Isolation, configured};
+use crate::search::run::{Role, Run};
+
+const OWNERS: [&str; 2] = ["site", "other-site"];
+const LESSEES: [&str; 3] = ["", "red", "blue"];
+
+pub(super) const ACTIONS: &[(u32, Generator)] = &[
+    (200, Run::finish),
+    (60, |run| (0..run.rng.u32(1..5)).for_each(|_| run.work(15))),
+    (200, provision),
+    (50, lease),
+    (8, change_owner),
+    (70, change_network),
+    (8, nodes::detach_vif),
+    (30, power),
+    (30, open_console),
+    (20, nodes::set_maintenance),
+    (15, orders::abort_step),
+    (10, orders::fail_step),
+    (4, Run::restart),
+    (10, adopt_after_restore),
+];
+
+pub(super) fn set_up(run: &mut Run) {
+    run.oracle.isolation = Some(Isolation::default());
+    let interface = if run.chance(25) { "neutron" } else { "ironic-networking" };
+    for slot in 0..SLOTS {
+        run.slot = slot;
+        run.machines[slot].keeps_boot_device = run.chance(50);
+        let mut spec = NodeSpec {
+            driver: "redfish".to_owned(),
+            driver_info: object(json!({ "redfish_address": bmc_address(slot) })),
+            owner: OWNERS[0].to_owned(),
+            lessee: run.pick(&LESSEES).to_owned(),
+            automated_clean: Some(run.chance(60)),
+            interfaces: [("network".to_owned(), interface.to_owned())].into(),
+            ..NodeSpec::default()
+        };
+        spec.driver_info.extend(run.chance(50).then(|| ("fast_track".to_owned(), true.into())));
+        let ports = nodes::ports(run, slot);
+        let name = Some(name(&format!("n{slot}")));
+        run.request(CommandBody::CreateNode {
+            node: run.node_id(),
+            name,
+            spec: spec.into(),
+            ports,
+        });
+        wire_ports(run);
+        for verb in [ProvisionVerb::Manage, ProvisionVerb::Provide] {
+            run.request(command(run, verb));
+            run.finish();
+        }
+    }
+}
+
+fn command(run: &Run, verb: ProvisionVerb) -> CommandBody {
+    CommandBody::Provision { node: run.node_id(), expected_version: None, verb }
+}
+
+fn update(run: &mut Run, change: FieldChange) {
+    let node = run.node_id();
+    run.request(CommandBody::UpdateNode { node, expected_version: None, changes: vec![change] });
+}
+
+fn lease(run: &mut Run) {
+    let lessee = run.pick(&LESSEES).to_owned();
+    update(run, FieldChange::Lessee(lessee));
+}
+
+fn change_owner(run: &mut Run) {
+    let owner = run.pick(&OWNERS).to_owned();
+    update(run, FieldChange::Owner(owner));
+}
+
+/// Gives the ports one of a few VLANs, or attaches a VIF for the node's present tenant.
+fn change_network(run: &mut Run) {
+    let Some(node) = run.node() else { return };
+    if node.spec.network_backend() == Some(Backend::Neutron) {
+        let mut vif = Vif::default();
+        vif.id = format!("vif-{}", run.rng.u32(..6));
+        let id = vif.id.clone();
+        if run.request(CommandBody::AttachVif { node: node.id, vif, physical_networks: vec![] }) {
+            run.oracle.isolation.iter_mut().for_each(|it| it.vif_attached(&id, &node));
+        }
+        return;
+    }
+    let changes = if run.chance(10) {
+        vec![PortChange::ExtraKey("switchport".to_owned(), None)]
+    } else {
+        vec![tenant_vlan(usize::from(TENANT_VLAN) + run.rng.usize(..4))]
+    };
+    for port in run.state.ports().of(node.id).map(|it| it.id).collect::<Vec<_>>() {
+        let changes = changes.clone();
+        run.request(CommandBody::UpdatePort { port, expected_version: None, changes });
+    }
+}
+
+fn step(name: &str, priority: u32) -> RequestedStep {
+    RequestedStep { step: name.to_owned(), args: JsonMap::new(), priority, limit_seconds: None }
+}
+
+/// An ordinary deployment, one that never selects the disk, or one that boots nothing.
+fn deployment(run: &mut Run) -> Box<DeploymentSpec> {
+    let mut spec = plain_deployment();
+    match run.rng.u32(..10) {
+        0 => spec.deploy_steps = vec![step("prepare_instance_boot", 0), step("boot_instance", 0)],
+        1..4 => spec.deploy_interface = DeployInterface::Noop,
+        _ => {}
+    }
+    Box::new(spec)
+}
+
+fn verb(run: &mut Run, state: ProvisionState) -> ProvisionVerb {
+    use ProvisionState::{Active, Available, CleanFailed, DeployFailed, Manageable, Rescue};
+    use ProvisionVerb as Verb;
+    let rescue = Verb::Rescue { password_hash: "hash".to_owned() };
+    let service = Verb::Service(vec![step(run.pick(&["hold", "burnin_cpu", "reboot"]), 50)]);
+    let choices = match state {
+        Available => vec![Verb::Deploy(deployment(run))],
+        Manageable => vec![Verb::Provide, Verb::Provide, Verb::Adopt(deployment(run))],
+        CleanFailed => vec![Verb::Manage],
+        Active => vec![rescue, service, Verb::Rebuild(None), Verb::Undeploy],
+        Rescue => vec![Verb::Unrescue, Verb::Undeploy],
+        DeployFailed => vec![Verb::Abort, Verb::Rebuild(None), Verb::Undeploy],
+        _ => vec![Verb::Abort, Verb::Unhold, Verb::Unrescue, Verb::Undeploy, Verb::Manage],
+    };
+    run.pick(&choices)
+}
+
+/// One of the node's projects, as its role and name.
+fn project(run: &mut Run) -> Option<(Role, String)> {
+    let spec = &run.node()?.spec;
+    Some(if spec.lessee.is_empty() || run.chance(20) {
+        (Role::Owner, spec.owner.clone())
+    } else {
+        (Role::Lessee, spec.lessee.clone())
+    })
+}
+
+fn provision(run: &mut Run) {
+    let Some((node, (role, project))) = run.node().zip(project(run)) else { return };
+    let verb = verb(run, node.provision.state);
+    let adopts = matches!(verb, ProvisionVerb::Adopt(_));
+    let enters = adopts || matches!(verb, ProvisionVerb::Rescue { .. } | ProvisionVerb::Rebuild(_));
+    let body = command(run, verb);
+    if !adopts && run.chance(30) {
+        run.request(body);
+    } else if check_change(Some(&project), &run.state, node.id, &body).is_ok() {
+        let verdict = run.oracle.isolation.as_ref().map(|it| it.entered(&project, &node));
+        if !run.send(role, body) {
+            return;
+        }
+        if let Some(Err(violation)) = verdict.filter(|_| enters) {
+            run.oracle.fail(violation);
+        }
+        run.oracle.isolation.iter_mut().filter(|_| adopts).for_each(|it| it.adopted(&node, false));
+    }
+}
+
+fn power(run: &mut Run) {
+    let target = run.pick(&[PowerTarget::On, PowerTarget::Off, PowerTarget::Reboot]);
+    run.order(CommandBody::SetPower {
+        node: run.node_id(),
+        expected_version: None,
+        target,
+        limit_seconds: None,
+        boot_device: None,
+    });
+}
+
+fn open_console(run: &mut Run) {
+    let Some((node, (_, project))) = run.node().zip(project(run)) else { return };
+    if check_console(Some(&project), &run.state, &node).is_ok()
+        && let Some(Err(violation)) =
+            run.oracle.isolation.as_ref().map(|it| it.entered(&project, &node))
+    {
+        run.note(|| format!("{project} opens the console of {}", node.label()));
+        run.oracle.fail(violation);
+    }
+}
+
+/// The slot's machine was deployed after the backup. The operator adopts it, as the manual says.
+fn adopt_after_restore(run: &mut Run) {
+    let Some(node) = run.node().filter(|it| it.provision.state == ProvisionState::Available) else {
+        return;
+    };
+    let networks = configured(&run.state, &node);
+    let Some(&Segment::Vlan(vlan)) = networks.first().filter(|_| networks.len() == 1) else {
+        return;
+    };
+    let is_at_rest = run.state.nodes().all(|it| {
+        it.current_step().is_none()
+            && it.power.request.is_none()
+            && run.state.attachment(it.id).pending.is_none()
+    });
+    let is_free = run.machines.iter().all(|it| !it.vlans.contains(&vlan));
+    if node.spec.network_backend() != Some(Backend::SwitchService)
+        || node.maintenance.is_some()
+        || node.machine.idle.is_some()
+        || !(is_at_rest && is_free)
+    {
+        return;
+    }
+    run.restore();
+    run.request(command(run, ProvisionVerb::Manage));
+    let spec = DeploymentSpec { deploy_interface: DeployInterface::Noop, ..plain_deployment() };
+    run.request(command(run, ProvisionVerb::Adopt(Box::new(spec))));
+    let machine = &mut run.machines[run.slot];
+    machine.vlans = [vlan; PORTS];
+    machine.boot_system();
+    machine.boots_agent = false;
+    if let Some(isolation) = &mut run.oracle.isolation {
+        isolation.adopted(&node, true);
+        isolation.follow(&run.state);
+    }
+    run.finish();
+    let nodes = run.state.nodes().map(|it| it.id).collect();
+    run.request(CommandBody::ReleaseHolds { nodes, resume: false, keep_available: true });
+}
