@@ -18,6 +18,8 @@ KINDS = {
     "DownloadSource": "[download source](../images.md#download-source)",
     "Driver": "hardware type",
     "EraseLevel": "`clear`, `purge`",
+    "Grants(GrantKind::Interface)": "list of [`PROJECT:INTERFACE`](../security.md#grants)",
+    "Grants(GrantKind::Step)": "list of [`PROJECT:STEP`](../security.md#grants)",
     "KernelArguments": "kernel parameters",
     "Network(NetworkKind::AccessPort)": "`access/native_vlan=N`",
     "Network(NetworkKind::Interface)": "[network interface](../networks.md)",

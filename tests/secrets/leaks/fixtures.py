@@ -104,6 +104,7 @@ class Fixtures:
             self.site_wide,
             self.inspection_rules,
         ]
+        self.client.must(ADMIN, "UpdateSiteSettings", set={"projects.steps": "*:*"})
         with ThreadPoolExecutor(4) as pool:
             futures = [pool.submit(scenario) for scenario in scenarios]
         if errors := [error for future in futures if isinstance(error := future.exception(), Exception)]:

@@ -15,6 +15,7 @@ mod firmware;
 mod frozen;
 mod frozen_rejections;
 mod generated;
+mod grants;
 mod handovers;
 mod image_digests;
 mod inspection;

@@ -14,7 +14,7 @@ fn named(name: &str) -> Trait {
     name.parse().unwrap()
 }
 
-fn spec(kind: TemplateKind, name: &str, steps: Vec<RequestedStep>) -> TemplateSpec {
+pub(crate) fn spec(kind: TemplateKind, name: &str, steps: Vec<RequestedStep>) -> TemplateSpec {
     TemplateSpec {
         public: None,
         defer_checks: false,
@@ -29,7 +29,7 @@ fn spec(kind: TemplateKind, name: &str, steps: Vec<RequestedStep>) -> TemplateSp
     }
 }
 
-fn create(world: &mut World, number: u128, spec: TemplateSpec) -> Outcome {
+pub(crate) fn create(world: &mut World, number: u128, spec: TemplateSpec) -> Outcome {
     let template = TemplateId::new(Uuid::from_u128(number));
     world.send(CommandBody::CreateTemplate { template, spec: Box::new(spec) })
 }

@@ -9,6 +9,7 @@ use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, HardwareType, Node, NodeSpec, glance_image, key_problems,
 };
 use bessemer_domain::model::order::ImageRequest;
+use bessemer_domain::queries::access::check_granted;
 use bessemer_domain::queries::readiness;
 use bessemer_hardware::HardwareError;
 use bessemer_proto::v1;
@@ -115,6 +116,8 @@ impl Api {
         let checked = self.check_request(requester, state, Purpose::Deploy(node), given).await;
         let Checked { spec, image, .. } = checked.map_err(|it| it.to_string())?;
         check_accepted(node, &spec)?;
+        let project = requester.who.project();
+        check_granted(project, state, node, &spec).map_err(|it| it.to_string())?;
         let image = match image {
             Some(image) => Some(image),
             None => self.find_prepared(&spec).await.filter(|image| image.boot.is_some()),

@@ -6,6 +6,7 @@ mod content;
 mod disks;
 mod erasure;
 pub(crate) mod expectation;
+pub(crate) mod grants;
 pub mod hold;
 pub(crate) mod holder;
 pub mod identity;

@@ -3,6 +3,7 @@
 mod change;
 mod command;
 mod configuration;
+pub(crate) mod grants;
 mod hosts;
 mod images;
 mod network_settings;

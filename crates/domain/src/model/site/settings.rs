@@ -7,6 +7,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::Site;
+use super::grants::GrantKind;
 use super::network_settings::NetworkKind;
 use crate::model::Invalid;
 use crate::model::erasure::Level;
@@ -62,6 +63,7 @@ enum Kind {
     DownloadSource,
     Driver,
     EraseLevel,
+    Grants(GrantKind),
     KernelArguments,
     Network(NetworkKind),
     Runbook,
@@ -158,6 +160,10 @@ settings! {
     DEPLOY_INTERFACES<String>: "enabled_deploy_interfaces" = "all", Kind::DeployInterfaces;
     /// The deploy interface of new nodes that name none.
     DEFAULT_DEPLOY_INTERFACE<DeployInterface>: "default_deploy_interface" = OFF, Kind::DeployInterface;
+    /// The deploy interfaces that are granted to projects, as PROJECT:INTERFACE; `*` matches all.
+    PROJECT_INTERFACES<String>: "projects.deploy_interfaces" = OFF, Kind::Grants(GrantKind::Interface);
+    /// The steps that are granted to projects, as PROJECT:STEP; `*` matches all.
+    PROJECT_STEPS<String>: "projects.steps" = OFF, Kind::Grants(GrantKind::Step);
     /// The download source of deployments that set none.
     DOWNLOAD_SOURCE<ImageDownloadSource>: "agent.image_download_source" = "local", Kind::DownloadSource;
     /// Kernel parameters for nodes that boot their own `deploy_ramdisk` by iPXE.
@@ -276,6 +282,7 @@ impl Definition {
         let are_urls = |schemes: &[&str]| items.iter().all(|item| is_url(item, schemes));
         let (is_valid, expected) = match self.kind {
             Kind::Network(kind) => (kind.accepts(&value), kind.expected().into()),
+            Kind::Grants(kind) => (items.iter().all(|it| kind.accepts(it)), kind.expected().into()),
             Kind::Boolean => (value.parse::<bool>().is_ok(), "true or false".into()),
             Kind::Number(min, max) => (
                 value.parse().is_ok_and(|number| (min..=max).contains(&number)),

@@ -2,7 +2,7 @@
 
 use super::{
     Refusal, check_cleaned, check_own_deployment, check_own_system, check_owner, check_released,
-    denied, is_seen,
+    denied, grants, is_seen,
 };
 use crate::machine::{CommandBody, ProvisionVerb, State};
 use crate::model::Rejection;
@@ -40,7 +40,8 @@ pub fn check_change(
     if reaches_disks(body.order()) {
         check_cleaned(project, state, node)?;
     }
-    check_relation(name, state, node, body)
+    check_relation(name, state, node, body)?;
+    grants::check_order(name, state, node, body)
 }
 
 /// Checks that the project is the node's owner or its system's user, as the command requires.
@@ -132,7 +133,7 @@ fn check_update(
     if state.nodes_on_bmc_of(&spec).iter().any(|other| before.iter().all(|it| it.id != other.id)) {
         return Err(denied(project, "set this BMC for", node, "another node has it"));
     }
-    Ok(())
+    grants::check_ramdisk(name, state, node, &spec)
 }
 
 fn changed_site_field(old: &NodeSpec, new: &NodeSpec) -> Option<String> {

@@ -3,8 +3,10 @@
 //! The project's nodes are those that it owns or leases. All others are reported as missing.
 
 mod changes;
+mod grants;
 
 pub use self::changes::check_change;
+pub use self::grants::check_granted;
 use crate::machine::State;
 use crate::machine::rules::network::isolation::may_be_on_service_network;
 use crate::machine::rules::tenancy::Inherited;

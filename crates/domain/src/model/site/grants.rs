@@ -1,0 +1,58 @@
+//! The settings that grant something to projects. Each is a list of `PROJECT:VALUE`.
+
+use super::Site;
+use super::settings::Key;
+use crate::model::node::{DeployInterface, FirmwareStep, Step};
+
+/// As a project or as a value, this matches all.
+const ANY: &str = "*";
+
+/// The value of `projects.deploy_interfaces` that lets an owner choose its nodes' deploy ramdisk.
+pub(crate) const DEPLOY_RAMDISK: &str = "deploy_ramdisk";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum GrantKind {
+    Interface,
+    Step,
+}
+
+impl GrantKind {
+    pub(super) fn accepts(self, item: &str) -> bool {
+        let Some((project, value)) = item.split_once(':') else { return false };
+        let is_name = |text: &str, others: &str| {
+            !text.is_empty() && text.chars().all(|it| it.is_alphanumeric() || others.contains(it))
+        };
+        let is_valid = match self {
+            Self::Interface => value == DEPLOY_RAMDISK || value.parse::<DeployInterface>().is_ok(),
+            Self::Step => {
+                let raid = [Step::CreateVolumes, Step::DeleteVolumes].map(|it| it.to_string());
+                is_name(value, "_-")
+                    || FirmwareStep::is_name(value)
+                    || raid.iter().any(|it| it == value)
+            }
+        };
+        (project == ANY || is_name(project, "-_.@")) && (value == ANY || is_valid)
+    }
+
+    pub(super) const fn expected(self) -> &'static str {
+        match self {
+            Self::Interface => {
+                "a list of PROJECT:INTERFACE, such as red:bootc,*:anaconda,red:deploy_ramdisk"
+            }
+
+            Self::Step => "a list of PROJECT:STEP, such as red:firmware.update,*:my_plugin_step",
+        }
+    }
+}
+
+impl Site {
+    fn granted<'a>(&'a self, key: Key<String>, project: &str) -> impl Iterator<Item = &'a str> {
+        let items = self.value(key.name).split(',').filter_map(|item| item.split_once(':'));
+        items.filter(move |item| [ANY, project].contains(&item.0)).map(|item| item.1)
+    }
+
+    /// Whether the setting grants this value to the project.
+    pub(crate) fn grants(&self, key: Key<String>, project: &str, value: &str) -> bool {
+        self.granted(key, project).any(|it| it == ANY || it == value)
+    }
+}

@@ -1,0 +1,150 @@
+//! Refuses a project the deploy interfaces and steps that the site has not granted to it.
+
+use uuid::Uuid;
+
+use super::{Refusal, denied};
+use crate::machine::rules::grants::{Risk, is_in_template, risk_of_interface, risk_of_step};
+use crate::machine::{CommandBody, ProvisionVerb, State};
+use crate::model::ids::PlanId;
+use crate::model::node::{DeploymentSpec, Node, NodeSpec, Plan, Step};
+use crate::model::order::Terms;
+use crate::model::site::grants::DEPLOY_RAMDISK;
+use crate::model::site::settings::{Key, PROJECT_INTERFACES, PROJECT_STEPS};
+
+/// The keys of `driver_info` that decide which code the machine boots as its agent.
+const RAMDISK_KEYS: [&str; 6] = [
+    "deploy_iso",
+    "deploy_kernel",
+    "deploy_ramdisk",
+    "external_http_url",
+    "kernel_append_params",
+    "redfish_deploy_iso",
+];
+
+/// A project's request for a node.
+struct Request<'a> {
+    state: &'a State,
+    project: &'a str,
+    node: &'a Node,
+}
+
+impl Request<'_> {
+    fn require(
+        &self,
+        key: Key<String>,
+        value: &str,
+        action: &str,
+        risk: Risk,
+    ) -> Result<(), Refusal> {
+        let Self { state, project, node } = *self;
+        if state.site().grants(key, project, value) {
+            return Ok(());
+        }
+        let alternative = if key.name == PROJECT_STEPS.name {
+            ", or offer it in a runbook or template"
+        } else {
+            ""
+        };
+        let reason = format!(
+            "{}; an admin can add `{project}:{value}` to the site setting {key}{alternative}",
+            risk.describe()
+        );
+        Err(denied(Some(project), action, node, &reason))
+    }
+
+    fn check_step(&self, step: &Step) -> Result<(), Refusal> {
+        let Some(risk) = risk_of_step(step) else { return Ok(()) };
+        if is_in_template(self.state, self.project, self.node, step) {
+            return Ok(());
+        }
+        let name = step.asked().map_or_else(|| step.to_string(), |it| it.step.clone());
+        self.require(PROJECT_STEPS, &name, &format!("run the step `{name}` on"), risk)
+    }
+
+    fn check_deployment(&self, spec: &DeploymentSpec) -> Result<(), Refusal> {
+        let spec = spec.detected();
+        let name = spec.deploy_interface.as_str();
+        let risk = risk_of_interface(spec.deploy_interface);
+        if let Some(risk) = risk.filter(|_| self.node.spec.separates_tenants()) {
+            let action = format!("use the deploy interface `{name}` on");
+            self.require(PROJECT_INTERFACES, name, &action, risk)?;
+        }
+        let plan = Plan::deploy(PlanId::new(Uuid::nil()), &spec);
+        plan.steps.iter().try_for_each(|planned| self.check_step(&planned.step))
+    }
+}
+
+/// Refuses a deployment whose interface or steps the caller's project may not use.
+///
+/// # Errors
+/// The [`Refusal`], which names the setting.
+pub fn check_granted(
+    project: Option<&str>,
+    state: &State,
+    node: &Node,
+    spec: &DeploymentSpec,
+) -> Result<(), Refusal> {
+    project.map_or(Ok(()), |project| Request { state, project, node }.check_deployment(spec))
+}
+
+/// Checks all that an order would run, with the parts that a rebuild inherits.
+#[expect(clippy::wildcard_enum_match_arm, reason = "other commands run nothing of the caller's")]
+pub(super) fn check_order(
+    project: &str,
+    state: &State,
+    node: &Node,
+    body: &CommandBody,
+) -> Result<(), Refusal> {
+    let request = Request { state, project, node };
+    let verb = match body.order() {
+        CommandBody::Provision { verb, .. } => verb,
+        CommandBody::ProvideAndDeploy { spec, .. } => return request.check_deployment(spec),
+        _ => return Ok(()),
+    };
+    let no_terms = Terms::default();
+    match verb {
+        // A later rebuild runs what an adoption has stored.
+        ProvisionVerb::Deploy(spec) | ProvisionVerb::Adopt(spec) => request.check_deployment(spec),
+        ProvisionVerb::Rebuild(Some(spec)) => {
+            let terms = body.terms().unwrap_or(&no_terms);
+            request.check_deployment(&state.inherit(node, None, terms, (**spec).clone())?)
+        }
+        ProvisionVerb::Rebuild(None) => {
+            state.repeated_request(node).map_or(Ok(()), |spec| request.check_deployment(&spec))
+        }
+        ProvisionVerb::Clean(steps) => {
+            steps.iter().try_for_each(|step| request.check_step(&step.on(node)))
+        }
+        ProvisionVerb::Service(steps) => {
+            steps.iter().try_for_each(|step| request.check_step(&Step::asked_for(step.clone())))
+        }
+        ProvisionVerb::Manage
+        | ProvisionVerb::Inspect
+        | ProvisionVerb::Provide
+        | ProvisionVerb::Undeploy
+        | ProvisionVerb::Abort
+        | ProvisionVerb::Rescue { .. }
+        | ProvisionVerb::Unrescue
+        | ProvisionVerb::Unhold => Ok(()),
+    }
+}
+
+/// Checks an owner's choice of the deploy ramdisk. A local file is fetched with the site's rights.
+pub(super) fn check_ramdisk(
+    project: &str,
+    state: &State,
+    node: &Node,
+    new: &NodeSpec,
+) -> Result<(), Refusal> {
+    let needs_grant = |key: &&str| {
+        let value = new.driver_info.get(*key);
+        let is_local = value.and_then(|it| it.as_str()).is_some_and(|it| it.starts_with("file:"));
+        value.is_some()
+            && value != node.spec.driver_info.get(*key)
+            && (is_local || node.spec.separates_tenants())
+    };
+    let Some(key) = RAMDISK_KEYS.into_iter().find(needs_grant) else { return Ok(()) };
+    let action = format!("set the driver_info.{key} of");
+    let request = Request { state, project, node };
+    request.require(PROJECT_INTERFACES, DEPLOY_RAMDISK, &action, Risk::RunsCallersCode)
+}

@@ -1,0 +1,129 @@
+//! The deploy interfaces, steps and sources that a project may use.
+
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{DeploymentSpec, FieldChange, RequestedStep, Step};
+use bessemer_domain::model::site::SiteCommand;
+use bessemer_domain::model::site::settings::definition;
+use bessemer_domain::model::template::TemplateKind;
+use bessemer_domain::queries::access::check_change;
+use bessemer_domain::{CommandBody, Outcome};
+use serde_json::json;
+
+use crate::templates::{create, spec};
+use crate::world::{World, anaconda, bootc, deployment, ramdisk, requested};
+
+fn grant(world: &mut World, key: &str, value: &str) -> Outcome {
+    let values = [(format!("projects.{key}"), Some(value.to_owned()))].into();
+    world.send(CommandBody::ChangeSite { changes: vec![SiteCommand::Set { values }] })
+}
+
+fn leased() -> World {
+    let mut world = World::available().upgraded();
+    world.update(FieldChange::Owner("site".to_owned())).unwrap();
+    world.update(FieldChange::Lessee("red".to_owned())).unwrap();
+    world
+}
+
+fn separate_tenants(world: &mut World) {
+    let interface = Some("ironic-networking".to_owned());
+    world.update(FieldChange::Interface("network".to_owned(), interface)).unwrap();
+}
+
+fn order(world: &World, verb: ProvisionVerb) -> CommandBody {
+    CommandBody::Provision { node: world.subject, expected_version: None, verb }
+}
+
+fn check(world: &World, project: Option<&str>, body: &CommandBody) -> Result<(), String> {
+    check_change(project, &world.state, world.subject, body).map_err(|it| it.to_string())
+}
+
+fn update_from(url: &str) -> RequestedStep {
+    let args = json!({"settings": [{"component": "bios", "url": url}]});
+    RequestedStep { args: args.as_object().unwrap().clone(), ..requested("firmware.update", 50) }
+}
+
+#[test]
+fn interface_that_runs_the_callers_code_needs_a_grant_where_tenants_are_separated() {
+    for (spec, needs_grant) in
+        [(anaconda(), true), (bootc(), true), (deployment(), false), (ramdisk(), false)]
+    {
+        let name = spec.deploy_interface.as_str();
+        let mut world = leased();
+        let body = order(&world, ProvisionVerb::Deploy(Box::new(spec)));
+        check(&world, Some("red"), &body).unwrap();
+        separate_tenants(&mut world);
+        check(&world, None, &body).unwrap();
+        grant(&mut world, "deploy_interfaces", &format!("blue:{name}")).unwrap();
+        let refusal = check(&world, Some("red"), &body).err().unwrap_or_default();
+        assert_eq!(
+            refusal.contains("projects.deploy_interfaces"),
+            needs_grant,
+            "{name}: {refusal}"
+        );
+        grant(&mut world, "deploy_interfaces", &format!("blue:{name},red:{name}")).unwrap();
+        check(&world, Some("red"), &body).unwrap();
+    }
+}
+
+#[test]
+fn step_that_outlives_a_cleaning_needs_a_grant_in_every_kind_of_order() {
+    for step in
+        [update_from("http://red/1"), requested("bios.factory_reset", 50), requested("mine", 50)]
+    {
+        let spec = DeploymentSpec { deploy_steps: vec![step.clone()], ..deployment() };
+        for verb in [
+            ProvisionVerb::Clean(vec![Step::asked_for(step.clone())]),
+            ProvisionVerb::Service(vec![step.clone()]),
+            ProvisionVerb::Adopt(Box::new(spec.clone())),
+            ProvisionVerb::Deploy(Box::new(spec)),
+        ] {
+            let mut world = leased();
+            let body = order(&world, verb);
+            for project in ["red", "site"] {
+                let refusal = check(&world, Some(project), &body).unwrap_err();
+                let item = format!("`{project}:{}` to the site setting projects.steps", step.step);
+                assert!(refusal.contains(&item), "{refusal}");
+            }
+            grant(&mut world, "steps", &format!("*:{}", step.step)).unwrap();
+            check(&world, Some("red"), &body).unwrap();
+        }
+    }
+}
+
+#[test]
+fn template_grants_its_step_only_with_the_same_arguments() {
+    let mut world = leased();
+    let steps = vec![update_from("http://site/1")];
+    create(&mut world, 1, spec(TemplateKind::DeployTemplate, "CUSTOM_BIOS", steps)).unwrap();
+    let service = |url| order(&world, ProvisionVerb::Service(vec![update_from(url)]));
+    check(&world, Some("red"), &service("http://site/1")).unwrap();
+    check(&world, Some("red"), &service("http://red/1")).unwrap_err();
+}
+
+#[test]
+fn owner_needs_a_grant_to_choose_the_deploy_ramdisk() {
+    let mut world = leased();
+    separate_tenants(&mut world);
+    let change = FieldChange::DriverInfoKey("deploy_iso".to_owned(), Some("http://site/a".into()));
+    let body = CommandBody::UpdateNode {
+        node: world.subject,
+        expected_version: None,
+        changes: vec![change],
+    };
+    assert!(check(&world, Some("site"), &body).unwrap_err().contains("site:deploy_ramdisk"));
+    grant(&mut world, "deploy_interfaces", "site:deploy_ramdisk").unwrap();
+    check(&world, Some("site"), &body).unwrap();
+}
+
+#[test]
+fn malformed_grant_is_refused_by_name() {
+    for (key, value) in [
+        ("deploy_interfaces", "bootc"),
+        ("deploy_interfaces", "red:bootd"),
+        ("steps", "red:firmware.updat"),
+    ] {
+        let error =
+            definition(&format!("projects.{key}")).unwrap().parse(value).unwrap_err().to_string();
+        assert!(error.contains(&format!("projects.{key}")), "{value}: {error}");
+    }
+}
