@@ -54,6 +54,7 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "SurveyedDisk",
     "Versions",
     "SiteSetting",
+    "SourceAccess",
     "DiskSpace",
     "BeginUploadRequest",
     "BeginUploadResponse",

@@ -19,6 +19,7 @@ KINDS = {
     "Driver": "hardware type",
     "EraseLevel": "`clear`, `purge`",
     "Grants(GrantKind::Interface)": "list of [`PROJECT:INTERFACE`](../security.md#grants)",
+    "Grants(GrantKind::Source)": "list of [`PROJECT:PREFIX`](../security.md#grants)",
     "Grants(GrantKind::Step)": "list of [`PROJECT:STEP`](../security.md#grants)",
     "KernelArguments": "kernel parameters",
     "Network(NetworkKind::AccessPort)": "`access/native_vlan=N`",

@@ -38,6 +38,7 @@ pub mod quantity;
 pub mod redact;
 mod resource;
 pub mod rollout;
+pub mod source_access;
 pub mod source_request;
 pub mod spec;
 pub mod ssh_key;

@@ -207,10 +207,10 @@ impl Shared {
         let is_elsewhere_too = entry.source_digest.is_some();
         if !request.is_copy && is_elsewhere_too && self.replicas.wants_copies(&entry.id) {
             let (this, entry) = (Arc::clone(self), entry.clone());
-            let pull_secret = request.pull_secret.clone();
+            let request = request.clone();
             self.tasks.spawn(async move {
                 tokio::select! {
-                    () = this.replicas.spread(&entry, &pull_secret) => {}
+                    () = this.replicas.spread(&entry, &request) => {}
                     () = this.cancelled.cancelled() => {}
                 }
             });

@@ -83,6 +83,9 @@ pub(crate) struct Entry {
     /// Its source was fetched with a caller's login, which is not kept.
     #[serde(default)]
     pub(crate) needs_pull_secret: bool,
+    /// The source was fetched for a project, without the login that the cache has for the server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_anonymous: bool,
     /// Its boot capabilities. Entries of older versions lack it, and are examined when the cache starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) boot: Option<Boot>,
@@ -294,14 +297,15 @@ impl Catalogue {
         &self,
         raw_hash_value: &str,
         id: &str,
-        source: &str,
+        request: &Request,
     ) -> io::Result<Option<Entry>> {
         let mut all = self.lock();
         let has_digest =
             |it: &Entry| !raw_hash_value.is_empty() && it.raw_hash_value == raw_hash_value;
         let same = all.iter_mut().filter(|(_, it)| has_digest(&it.entry) || it.entry.id == id);
+        let same = same.filter(|(_, it)| it.entry.is_anonymous || !request.is_anonymous);
         let Some((key, kept)) = same.max_by_key(|(_, Kept { entry, .. })| {
-            (has_digest(entry), entry.spec.source == source, entry.boot.is_some())
+            (has_digest(entry), entry.spec.source == request.spec.source, entry.boot.is_some())
         }) else {
             return Ok(None);
         };

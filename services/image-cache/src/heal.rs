@@ -215,7 +215,8 @@ async fn heal(shared: &Arc<Shared>, id: ManifestDigest, entry: &Entry) -> Result
     if entry.needs_pull_secret {
         return Err(HealError::PullSecret);
     }
-    let request = Request::try_new(entry.spec.clone(), entry.name.clone(), true)?;
+    let mut request = Request::try_new(entry.spec.clone(), entry.name.clone(), true)?;
+    request.is_anonymous = entry.is_anonymous;
     if request.is_verbatim {
         return Err(HealError::Verbatim);
     }
@@ -224,8 +225,8 @@ async fn heal(shared: &Arc<Shared>, id: ManifestDigest, entry: &Entry) -> Result
     let staged = shared.layout.staged(&key, "source");
     let preparation = Arc::new(Preparation {
         shared: Arc::clone(shared),
+        origins: request.origins(&shared.origins)?,
         request,
-        origins: Arc::clone(&shared.origins),
         key,
         expected,
         level: entry.compression_level,

@@ -11,6 +11,7 @@
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
 //! release; programs should use `bessemer-client` and `bessemer-proto`.
 
+mod access;
 mod boot;
 mod cache;
 mod catalogue;

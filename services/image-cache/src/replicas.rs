@@ -25,7 +25,7 @@ use tonic::transport::Channel;
 
 use crate::catalogue::{Entry, Key};
 use crate::fetch::{HttpConfig, Origins};
-use crate::registry::PullSecret;
+use crate::request::Request;
 
 /// How long a peer has to accept a connection, and to answer whether it has an image: it looks into its memory.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
@@ -177,13 +177,13 @@ impl Replicas {
     }
 
     /// Has as many peers as wanted copy an image that this cache has.
-    pub(crate) async fn spread(&self, entry: &Entry, pull_secret: &PullSecret) {
+    pub(crate) async fn spread(&self, entry: &Entry, asked: &Request) {
         let mut urls = Vec::new();
         for peer in self.in_order(&entry.id) {
             if urls.len() + 1 >= self.copies() {
                 break;
             }
-            match peer.copy(entry, pull_secret).await {
+            match peer.copy(entry, asked).await {
                 Ok(url) => {
                     tracing::info!(image.id = entry.id, peer = peer.url, "peer has the image too");
                     urls.push(url);
@@ -224,7 +224,7 @@ impl Peer {
     }
 
     /// Has it prepare the image, which it will find here. Answers where it serves it.
-    async fn copy(&self, entry: &Entry, pull_secret: &PullSecret) -> Result<String, Status> {
+    async fn copy(&self, entry: &Entry, asked: &Request) -> Result<String, Status> {
         let request = v1::PrepareImageRequest {
             image: Some(entry.spec.clone().into()),
             name: entry.name.clone(),
@@ -238,7 +238,8 @@ impl Peer {
             digest_optional: entry.raw_hash_value.is_empty(),
             // The source names the manifest.
             architecture: String::new(),
-            pull_secret: pull_secret.0.clone(),
+            pull_secret: asked.pull_secret.0.clone(),
+            access: asked.access.0.clone(),
         };
         let mut client = ImageServiceClient::new(self.channel.clone());
         let mut updates = client.prepare_image(request).await?.into_inner();

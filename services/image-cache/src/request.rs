@@ -11,9 +11,10 @@ use serde::{Deserialize, Serialize};
 use url::Url;
 use uuid::Uuid;
 
+use crate::access::Access;
 use crate::catalogue::Key;
 use crate::error::PrepareError;
-use crate::fetch::{Origins, S3_SCHEME};
+use crate::fetch::{Origins, S3_SCHEME, UPLOADS};
 use crate::glance::{GLANCE_SCHEME, image_id};
 use crate::registry::{PullSecret, Reference};
 
@@ -97,6 +98,9 @@ pub(crate) struct Request {
     /// Of the machines that it is for, where a registry has images for several.
     pub(crate) architecture: Option<String>,
     pub(crate) pull_secret: PullSecret,
+    pub(crate) access: Access,
+    /// Whether the cache has a login for the source's server, and must not use it.
+    pub(crate) is_anonymous: bool,
     /// Whether another cache asks, which sees to it that enough of them have the image.
     pub(crate) is_copy: bool,
     /// Whether somebody waits for the image, as a deployment does; else it is prepared ahead.
@@ -180,6 +184,8 @@ impl Request {
             spec,
             architecture: None,
             pull_secret: PullSecret::default(),
+            access: Access::default(),
+            is_anonymous: false,
             is_copy: false,
             named_at: None,
             is_awaited: true,
@@ -187,11 +193,33 @@ impl Request {
         })
     }
 
+    /// Limits the request to these rights. Refuses a source that always needs the site's.
+    pub(crate) fn restrict(&mut self, access: Access, own: &Origins) -> Result<(), PrepareError> {
+        let source = &self.spec.source;
+        self.is_anonymous = match &self.source {
+            Source::File(path) if path.starts_with(UPLOADS) => {
+                access.require(source).map(|()| false)?
+            }
+            Source::Http(url) if url.scheme() == S3_SCHEME => {
+                access.require(source).map(|()| false)?
+            }
+            Source::File(_) => false,
+            Source::Http(url) => access.withholds_login(own, source, url),
+            Source::Oci(reference) => {
+                access.withholds_login(own, source, &own.registry_root(reference))
+            }
+        };
+        self.access = access;
+        Ok(())
+    }
+
     /// How its source is reached. A pull secret is for a registry alone.
     pub(crate) fn origins(&self, own: &Arc<Origins>) -> Result<Arc<Origins>, PrepareError> {
-        match self.source {
-            Source::Oci(_) => self.pull_secret.log_in(own),
-            Source::Http(_) | Source::File(_) => Ok(Arc::clone(own)),
+        let origins = if self.is_anonymous { Arc::new(own.anonymous()) } else { Arc::clone(own) };
+        match &self.source {
+            Source::Oci(_) => self.pull_secret.log_in(&origins),
+            Source::Http(url) => Ok(self.access.origins(&origins, &self.spec.source, url)),
+            Source::File(_) => Ok(origins),
         }
     }
 
@@ -211,7 +239,10 @@ impl Request {
     pub(crate) fn key(&self, content: &str) -> Key {
         let declared =
             if self.is_verbatim { VERBATIM } else { self.declared.map_or("", DiskFormat::name) };
-        Key::of(&[&self.spec.source, content, declared])
+        // Such a request must not find, or wait for, what a login has fetched.
+        let scope = self.is_anonymous.then_some("anonymous");
+        let parts = [&self.spec.source, content, declared].into_iter().chain(scope);
+        Key::of(&parts.collect::<Vec<_>>())
     }
 
     /// The id of its source, if that is in Glance.

@@ -11,6 +11,7 @@ use bessemer_image::digest::{Algorithm, Digest};
 use bessemer_image::permit::masked;
 use url::Url;
 
+use crate::access::Access;
 use crate::cache::Shared;
 use crate::catalogue::Key;
 use crate::error::PrepareError;
@@ -21,22 +22,24 @@ use crate::registry;
 use crate::request::{Checksum, ImageSpec, MD5_REFUSED, Request, Source, glance_image};
 
 /// Checks a request. Glance is asked each time, so an image that was deleted or deactivated there is refused even if it is
-/// prepared. With a `project`, the image must be visible to that.
+/// prepared. The image must be visible to the project of `access`.
 pub(crate) async fn request(
     shared: &Shared,
     mut spec: ImageSpec,
     name: String,
-    project: Option<&str>,
+    access: Access,
 ) -> Result<Request, PrepareError> {
     if let Some(id) = glance_image(&spec.source) {
         spec.source = format!("glance://{id}");
         let complete = async {
-            let record = shared.origins.glance()?.record(id, project).await?;
+            let record = shared.origins.glance()?.record(id, access.project()).await?;
             record.complete(&mut spec).map_err(FetchError::Permanent)
         };
         shared.origins.in_time(complete).await.map_err(|error| error.of_source(&spec.source))?;
     }
-    Request::try_new(spec, name, shared.config.allow_md5)
+    let mut request = Request::try_new(spec, name, shared.config.allow_md5)?;
+    request.restrict(access, &shared.origins)?;
+    Ok(request)
 }
 
 /// The key that equal requests share, and the digest that the source must have. A source in a registry is pinned, so the
@@ -122,7 +125,8 @@ async fn local_version(
 
 /// The source's digest in a checksum file.
 async fn listed(shared: &Shared, request: &Request, url: &Url) -> Result<Digest, PrepareError> {
-    let file = fetch_small(&shared.origins, url, MAX_CHECKSUM_FILE_BYTES as u64, None).await?;
+    let origins = request.access.origins(&shared.origins, url.as_str(), url);
+    let file = fetch_small(&origins, url, MAX_CHECKSUM_FILE_BYTES as u64, None).await?;
     let invalid = |message| PrepareError::ChecksumInvalid {
         field: "image.checksum",
         value: url.to_string(),

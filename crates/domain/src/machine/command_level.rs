@@ -114,6 +114,8 @@ impl CommandBody {
             Self::WithTerms { order, terms } => {
                 let own = if terms.expectation.is_some() || terms.preview_refusal.is_some() {
                     FeatureLevel::COMPARES_VALUES
+                } else if terms.project.is_some() {
+                    FeatureLevel::ISOLATES_TENANTS
                 } else if terms.allocation.is_some() {
                     FeatureLevel::CHECKS_ALLOCATIONS
                 } else {

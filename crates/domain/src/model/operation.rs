@@ -84,6 +84,24 @@ pub struct Order {
     /// The work that the order's preview has shown, if it is bound to one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previewed: Option<PreviewedWork>,
+    /// Set if the order's sources are fetched with a project's rights.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rights: Option<SourceRights>,
+}
+
+/// The project that has named the sources of an order.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct SourceRights {
+    /// The project.
+    pub project: String,
+    /// Whether a runbook or template of the site has named the order's firmware.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_site_firmware: bool,
+    /// Whether the project has only repeated sources that an operator had named.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub repeats_site: bool,
 }
 
 /// The way in which an operation has ended.

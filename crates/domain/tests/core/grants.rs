@@ -121,9 +121,37 @@ fn malformed_grant_is_refused_by_name() {
         ("deploy_interfaces", "bootc"),
         ("deploy_interfaces", "red:bootd"),
         ("steps", "red:firmware.updat"),
+        ("sources", "red:images/red"),
+        ("sources", "red:https://me:secret@images/"),
     ] {
         let error =
             definition(&format!("projects.{key}")).unwrap().parse(value).unwrap_err().to_string();
         assert!(error.contains(&format!("projects.{key}")), "{value}: {error}");
+    }
+}
+
+#[test]
+fn sources_keep_their_project_until_an_operator_names_others() {
+    let mut world = leased();
+    let body = order(&world, ProvisionVerb::Deploy(Box::new(deployment())));
+    world.expect(body.for_project(Some("red"), world.state.feature_level()));
+    let mut other = deployment();
+    other.image.as_mut().unwrap().source = "http://images/other.qcow2".to_owned();
+    for (spec, expected) in [(None, Some("red")), (Some(Box::new(other)), None)] {
+        assert_eq!(world.state.project_of_sources(world.node()), Some("red"));
+        world.settle();
+        world.verb(ProvisionVerb::Rebuild(spec)).unwrap();
+        assert_eq!(world.state.project_of_sources(world.node()), expected);
+    }
+}
+
+#[test]
+fn projects_rebuild_leaves_an_operators_sources_to_the_operator() {
+    let mut world = World::active(deployment()).upgraded();
+    for project in [Some("red"), None] {
+        let body = order(&world, ProvisionVerb::Rebuild(None));
+        world.expect(body.for_project(project, world.state.feature_level()));
+        assert_eq!(world.state.project_of_sources(world.node()), project);
+        world.settle();
     }
 }

@@ -501,6 +501,7 @@ impl Api {
             };
             let body = body(state, node)?;
             project::check_change(caller.project.as_deref(), state, node, &body)?;
+            let body = body.for_project(caller.project.as_deref(), state.feature_level());
             Ok::<_, Failure>((node, Some(body)))
         });
         let (node, body) = decided.await??;

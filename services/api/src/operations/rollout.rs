@@ -260,7 +260,7 @@ impl Api {
         terms.content = content;
         terms.allocation =
             allocation_condition(requester, state, ("skip_allocated", ""), request.skip_allocated)?;
-        self.bind_deployment(&spec.deployment, Pinned::Listed, &mut terms).await?;
+        self.bind_deployment(None, &spec.deployment, Pinned::Listed, &mut terms).await?;
         if image.is_none() {
             image = self.find_prepared(&spec.deployment).await;
         }

@@ -99,6 +99,8 @@ impl Api {
             && !is_discovered()
             && !lookup::awaits_http_client(&state, !request.mac_addresses.is_empty());
         let node = node.filter(|node| !state.has_held_work(node.id));
+        let source_access =
+            node.and_then(|it| bessemer_wire::source_access::of_deployment(&state, it));
         let secrets = node.map(|node| serde_json::to_vec(state.url_secrets(node.id)));
         let secrets = secrets.transpose().map_err(|error| unencoded(&error))?;
         let node = node.map(serde_json::to_vec).transpose().map_err(|error| unencoded(&error))?;
@@ -106,6 +108,7 @@ impl Api {
             rest_url: self.rest_url().unwrap_or_default(),
             node: node.unwrap_or_default(),
             url_secrets: secrets.unwrap_or_default(),
+            source_access,
             is_unexpected,
         })
     }

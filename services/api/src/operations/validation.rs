@@ -120,6 +120,8 @@ impl Api {
         check_granted(project, state, node, &spec).map_err(|it| it.to_string())?;
         let image = match image {
             Some(image) => Some(image),
+            // The image may have been fetched with a login that the project may not use.
+            None if project.is_some() => None,
             None => self.find_prepared(&spec).await.filter(|image| image.boot.is_some()),
         };
         match self.preflight(state, node, &spec, image.as_ref()).map_err(|it| it.message) {

@@ -12,7 +12,7 @@ use bessemer_domain::model::site::settings;
 use bessemer_domain::model::url_secrets::UrlSecrets;
 use bessemer_domain::queries::lookup;
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
-use bessemer_proto::v1::{FindNodeRequest, FindNodeResponse};
+use bessemer_proto::v1::{FindNodeRequest, FindNodeResponse, SourceAccess};
 use http::StatusCode;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -41,6 +41,8 @@ impl IntoResponse for Unavailable {
 pub(crate) struct Found {
     pub(crate) node: Node,
     pub(crate) secrets: UrlSecrets,
+    /// The rights for the boot media of its deployment.
+    pub(crate) source_access: Option<SourceAccess>,
 }
 
 /// Looks in the conductor's own share first, and then asks a member.
@@ -121,7 +123,8 @@ impl Directory {
         let is_whole = self.is_whole.load(Ordering::Relaxed);
         let found = self.replica.look(|state| {
             let node = locally(state)?;
-            Some(Found { secrets: state.url_secrets(node.id).clone(), node })
+            let source_access = bessemer_wire::source_access::of_deployment(state, &node);
+            Some(Found { secrets: state.url_secrets(node.id).clone(), source_access, node })
         });
         if found.is_some() || is_whole {
             // A machine that boots from the network must not get the installer of a held plan.
@@ -129,14 +132,15 @@ impl Directory {
                 found.filter(|it| !self.replica.look(|state| state.has_held_work(it.node.id)))
             );
         }
-        let FindNodeResponse { node, url_secrets, .. } = self.ask(request).await?;
+        let FindNodeResponse { node, url_secrets, source_access, .. } = self.ask(request).await?;
         if node.is_empty() {
             return Ok(None);
         }
         // A member below feature level 6 sends no secrets.
         let secrets = if url_secrets.is_empty() { b"{}".as_slice() } else { &url_secrets };
-        let found = serde_json::from_slice(&node)
-            .and_then(|node| Ok(Some(Found { node, secrets: serde_json::from_slice(secrets)? })));
+        let found = serde_json::from_slice(&node).and_then(|node| {
+            Ok(Some(Found { node, secrets: serde_json::from_slice(secrets)?, source_access }))
+        });
         found.map_err(|error| {
             tracing::error!(%error, "cannot read a node from a member; upgrade this conductor");
             Unavailable

@@ -52,7 +52,7 @@ async fn report(
 }
 
 /// The deployment that waits for the report with this token.
-fn awaited(Found { node, secrets }: &Found, token: &str) -> Option<CommandId> {
+fn awaited(Found { node, secrets, .. }: &Found, token: &str) -> Option<CommandId> {
     let id = node.deployment.as_ref()?.id;
     (node.expects_boot_report(id) && token == secrets.token(id, Purpose::BootReport)).then_some(id)
 }

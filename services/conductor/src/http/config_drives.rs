@@ -59,7 +59,11 @@ async fn serve(
     }
 }
 
-fn find(Found { node, secrets }: &Found, url: &str, name: &str) -> Option<Result<Vec<u8>, String>> {
+fn find(
+    Found { node, secrets, .. }: &Found,
+    url: &str,
+    name: &str,
+) -> Option<Result<Vec<u8>, String>> {
     let token = name.strip_suffix(".img").or_else(|| name.strip_suffix(".iso"))?;
     if token != secrets.token(node.served_deployment()?.id, Purpose::ConfigDrive) {
         return None;

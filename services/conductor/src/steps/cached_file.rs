@@ -1,9 +1,11 @@
 //! Reads a file through an image cache, which applies the site's rules for sources.
 
+use bessemer_domain::model::node::Step;
 use bessemer_runtime::chain;
+use bessemer_wire::source_access;
 use reqwest::Response;
 
-use super::context::Context;
+use super::context::{Context, node_of};
 use super::job::{Job, Trouble};
 use crate::http::boot_media;
 use crate::images;
@@ -15,7 +17,17 @@ pub(super) async fn open(
     url: &str,
     checksum: &str,
 ) -> Result<(u64, Response), Trouble> {
-    let file = boot_media::prepare(&*context.images, job.trace, url, checksum).await?;
+    let node = node_of(context, job)?;
+    let access = context.cluster.replica.look(|state| {
+        let is_firmware = matches!(job.step, Step::Firmware(_));
+        let project = if is_firmware {
+            state.project_of_firmware(&node)
+        } else {
+            state.project_of_sources(&node)
+        };
+        source_access::of_project(state.site(), project)
+    });
+    let file = boot_media::prepare(&*context.images, job.trace, url, checksum, access).await?;
     let client = images::http::client(&context.settings.transport)
         .map_err(|error| Trouble::Passing(chain(&error)))?;
     let mut last = "no image cache serves it".to_owned();

@@ -15,7 +15,7 @@ use bessemer_wire::container::{
 };
 
 use super::context::{Context, deployment_of, node_of};
-use super::image_request::{image_of, pull_secret};
+use super::image_request::{image_of, pull_secret, source_access};
 use super::job::{Failure, Job};
 use super::{agent_task, boot_agent, survey};
 
@@ -26,9 +26,11 @@ pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Fail
         return Ok(StepResult::Pinned(container));
     }
     let image = image_of(&deployment.spec)?;
+    let node = node_of(context, job)?;
     let request = PinContainerRequest {
         source: image.source.clone(),
-        pull_secret: pull_secret(context, &node_of(context, job)?, image)?,
+        pull_secret: pull_secret(context, &node, image)?,
+        access: source_access(context, &node),
     };
     let container = job.persist(async || context.images.pin_container(&request).await).await?;
     Ok(StepResult::Pinned(pinned_from_proto(container)))
@@ -79,6 +81,7 @@ async fn install_task(context: &Context, job: &Job) -> Result<BootcInstallTask, 
             source: format!("oci://{}", container.reference),
             pull_secret,
             architecture: architecture(&node, Some(&session.inventory)).to_owned(),
+            access: source_access(context, &node),
         };
         (task.manifest, task.blobs) = cache_blobs(context, job, id, &request).await?;
     } else if spec.bootc.is_some_and(|options| options.filesystem.is_some()) {
@@ -113,6 +116,7 @@ async fn cache_blobs(
             name: format!("blob-{}", digest.get(..12).unwrap_or_default()),
             image: Some(blob),
             pull_secret: request.pull_secret.clone(),
+            access: request.access.clone(),
             ..PrepareImageRequest::default()
         };
         let file = job

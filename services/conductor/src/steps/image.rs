@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use tokio::sync::watch;
 
 use super::context::{Context, deployment_of, node_of, observe, read};
-use super::image_request::{image_of, prepare_request};
+use super::image_request::{image_of, prepare_request, source_access};
 use super::job::{Failure, Job, Trouble};
 use super::relay::{self, Relay};
 use super::{
@@ -299,7 +299,7 @@ pub(super) async fn raw_source(
             image: Some(given),
             read_checksum_file: true,
             temporary_url,
-            project: String::new(),
+            access: source_access(context, &node_of(context, job)?),
             ..Default::default()
         };
         let described =

@@ -2,9 +2,10 @@
 
 use bessemer_domain::model::node::{DeploymentSpec, ImageSpec, Node};
 use bessemer_domain::{FeatureLevel, Reason};
-use bessemer_proto::v1::PrepareImageRequest;
+use bessemer_proto::v1::{PrepareImageRequest, SourceAccess};
 use bessemer_secrets::registry_login;
 use bessemer_wire::deployment::image_spec_to_proto;
+use bessemer_wire::source_access;
 use serde_json::Value;
 
 use super::context::Context;
@@ -19,6 +20,11 @@ pub(super) fn pull_secret(
 ) -> Result<String, Failure> {
     registry_login(context.settings.keys.as_ref(), node, &image.source)
         .map_err(|error| Failure::new(Reason::SecretNotOpened, error.to_string()))
+}
+
+/// The rights with which the sources of the node's deployment are fetched.
+pub(super) fn source_access(context: &Context, node: &Node) -> Option<SourceAccess> {
+    context.cluster.replica.look(|state| source_access::of_deployment(state, node))
 }
 
 /// The request for a node's image. The response may lack the raw digest, which the leader then
@@ -38,6 +44,7 @@ pub(super) fn prepare_request(
         image: Some(image_spec_to_proto(image)),
         architecture: architecture.unwrap_or_default().to_owned(),
         pull_secret: pull_secret(context, node, image)?,
+        access: source_access(context, node),
         ..PrepareImageRequest::default()
     })
 }

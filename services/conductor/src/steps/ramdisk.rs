@@ -10,6 +10,7 @@ use bessemer_hardware::BootDevice;
 use super::boot_settings::{self, Booting};
 use super::context::{Context, bmc, deploy_plan, deployment_of, node_of};
 use super::hardware::power_off;
+use super::image_request::source_access;
 use super::job::{Failure, Job};
 use super::{checkpoint, next_boot, survey};
 use crate::bmc::boot_source::{NETWORK, media, once};
@@ -22,7 +23,7 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<(), Failure>
     let (node, deployment) = (node_of(context, job)?, deployment_of(context, job)?);
 
     for part in Part::served(&deployment.spec, node.spec.boot_interface()) {
-        let boot = Boot::of_instance(&node, &deployment, part);
+        let boot = Boot::of_instance(&node, &deployment, part, source_access(context, &node));
         let medium = job.persist(async || context.boot_media.open(&boot).await).await?;
         for file in medium.files() {
             job.persist(async || context.images.check_urls(deployment.id, file).await).await?;

@@ -11,6 +11,7 @@ use http::{HeaderMap, HeaderValue, StatusCode, header};
 use url::Url;
 
 use super::{FetchError, Origins};
+use crate::access::SETTING;
 use crate::error::PrepareError;
 
 /// Attempts in a row that bring no new byte before the source counts as gone: with the pauses below
@@ -280,6 +281,16 @@ impl Download {
             }
             status if status.is_server_error() => {
                 Err(Attempt::Again(unreachable(&self.url, format!("the server returned {status}"))))
+            }
+            status if self.origins.is_anonymous && status.is_client_error() => {
+                Err(Attempt::Final(PrepareError::SourceRefused {
+                    source_url: self.url.to_string(),
+                    message: format!(
+                        "the server returned {status} to a request without a login. A project gets \
+                         the site's login only for the prefixes in the site setting {SETTING}, \
+                         also if an operator rebuilds its deployment"
+                    ),
+                }))
             }
             StatusCode::UNAUTHORIZED => Err(Attempt::Final(PrepareError::SourceRefused {
                 source_url: self.url.to_string(),

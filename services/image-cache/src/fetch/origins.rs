@@ -16,6 +16,7 @@ use url::Url;
 
 use super::FetchError;
 use super::s3::{S3Config, Store};
+use crate::access::Access;
 use crate::glance::{self, Glance, GlanceConfig};
 use crate::registry::{Challenge, DOCKER_HUB, Reference, Token};
 
@@ -28,6 +29,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const TIMEOUT_SECONDS: u64 = 30;
 /// Longest answer of a token server, in bytes.
 const TOKEN_ANSWER_BYTES_MAX: u64 = 1 << 20;
+
+const REDIRECTS_MAX: usize = 10;
 
 /// How sources are fetched over HTTP. The environment's proxy settings do not count.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -62,16 +65,23 @@ pub struct CredentialsConfig {
 /// Reaches the servers.
 pub(crate) struct Origins {
     client: Client,
+    /// Follows no redirects.
+    direct_client: Client,
+    /// Set if the logins serve only the URLs that are granted to a project.
+    grantee: Option<Access>,
     timeout_seconds: AtomicU64,
     /// Where `s3://` URLs lead.
     s3: Option<Store>,
     glance: Option<Glance>,
+    /// Whether the logins are withheld from a project.
+    pub(super) is_anonymous: bool,
     credentials: Vec<Credentials>,
     insecure_registries: Vec<String>,
     /// Tokens that registries gave, by what they are for, and when they must be renewed.
     tokens: Mutex<BTreeMap<String, (String, Instant)>>,
 }
 
+#[derive(Clone)]
 struct Credentials {
     /// None: whichever server asks.
     host: Option<String>,
@@ -86,16 +96,22 @@ impl Origins {
         s3: Option<&S3Config>,
         tls: Option<rustls::ClientConfig>,
     ) -> io::Result<Self> {
-        let mut client = client_builder(config)?;
-        if let Some(tls) = tls {
-            client = client.tls_backend_preconfigured(tls);
-        }
+        let client = |redirects| {
+            let mut client = client_builder(config)?.redirect(redirects);
+            if let Some(tls) = tls.clone() {
+                client = client.tls_backend_preconfigured(tls);
+            }
+            client.build().map_err(io::Error::other)
+        };
         let credentials = config.credentials.iter().map(Credentials::read);
         Ok(Self {
-            client: client.build().map_err(io::Error::other)?,
+            client: client(Policy::limited(REDIRECTS_MAX))?,
+            direct_client: client(Policy::none())?,
+            grantee: None,
             timeout_seconds: TIMEOUT_SECONDS.into(),
             s3: s3.map(Store::new).transpose()?,
             glance: None,
+            is_anonymous: false,
             credentials: credentials.collect::<io::Result<_>>()?,
             insecure_registries: config.insecure_registries.clone(),
             tokens: Mutex::default(),
@@ -125,15 +141,35 @@ impl Origins {
     /// The same for somebody else, who is known to all servers by this login alone: for requests to one registry and to the
     /// server that gives out its tokens.
     pub(crate) fn logged_in(&self, username: String, password: String) -> Self {
+        let credentials = vec![Credentials { host: None, username, password }];
+        Self { credentials, is_anonymous: false, ..self.anonymous() }
+    }
+
+    /// The same without any of the cache's logins, or the tokens that those have earned.
+    pub(crate) fn anonymous(&self) -> Self {
         Self {
+            is_anonymous: true,
             client: self.client.clone(),
+            direct_client: self.direct_client.clone(),
+            grantee: None,
             timeout_seconds: self.timeout().as_secs().into(),
             s3: None,
             glance: None,
-            credentials: vec![Credentials { host: None, username, password }],
+            credentials: Vec::new(),
             insecure_registries: self.insecure_registries.clone(),
             tokens: Mutex::default(),
         }
+    }
+
+    /// The same for a project's HTTP source. A redirect out of the grant loses the logins.
+    pub(crate) fn granted_to(&self, access: Access) -> Self {
+        let credentials = self.credentials.clone();
+        Self { credentials, grantee: Some(access), is_anonymous: false, ..self.anonymous() }
+    }
+
+    pub(crate) fn has_login_for(&self, url: &Url) -> bool {
+        ["http", "https"].contains(&url.scheme())
+            && self.credentials.iter().any(|it| it.are_for(url))
     }
 
     /// Whether a registry is reached by HTTP.
@@ -148,6 +184,11 @@ impl Origins {
         format!("{scheme}://{host}/v2/{repository}/{kind}/{version}")
             .parse()
             .expect("a checked reference makes a URL")
+    }
+
+    /// A URL on the registry's server.
+    pub(crate) fn registry_root(&self, reference: &Reference) -> Url {
+        self.registry_url(reference, "manifests", "")
     }
 
     /// Whether `s3://` URLs lead anywhere.
@@ -192,8 +233,30 @@ impl Origins {
         .await
     }
 
-    /// Sends a request, and repeats it with a token if the server asks for one.
     async fn get_http(&self, url: &Url, headers: HeaderMap) -> reqwest::Result<Response> {
+        let Some(access) = &self.grantee else { return self.send(url, headers).await };
+        let mut next = url.clone();
+        for _ in 0..REDIRECTS_MAX {
+            let response = self.send(&next, headers.clone()).await?;
+            let location = response.headers().get(header::LOCATION);
+            let location = location.and_then(|it| next.join(it.to_str().ok()?).ok());
+            let Some(location) = location.filter(|_| response.status().is_redirection()) else {
+                return Ok(response);
+            };
+            next = location;
+            if next.origin() != url.origin() || !access.grants(next.as_str()) {
+                break;
+            }
+        }
+        self.anonymous().send(&next, headers).await
+    }
+
+    const fn source_client(&self) -> &Client {
+        if self.grantee.is_some() { &self.direct_client } else { &self.client }
+    }
+
+    /// Sends a request, and repeats it with a token if the server asks for one.
+    async fn send(&self, url: &Url, headers: HeaderMap) -> reqwest::Result<Response> {
         let response = self.request(url).headers(headers.clone()).send().await?;
         // A server that the first one points to speaks for itself only.
         let is_asked = response.url().origin() == url.origin();
@@ -206,7 +269,12 @@ impl Origins {
         match self.fetch_token(url, &challenge).await? {
             Some((token, lifetime)) => {
                 self.tokens().insert(token_scope(url), (token.clone(), Instant::now() + lifetime));
-                self.client.get(url.clone()).bearer_auth(token).headers(headers).send().await
+                self.source_client()
+                    .get(url.clone())
+                    .bearer_auth(token)
+                    .headers(headers)
+                    .send()
+                    .await
             }
             None => Ok(response),
         }
@@ -252,7 +320,7 @@ impl Origins {
             // One that cannot be signed is refused by its scheme.
             return self.client.get(signed.signed(url).unwrap_or_else(|| url.clone()));
         }
-        let request = self.client.get(url.clone());
+        let request = self.source_client().get(url.clone());
         // Some registries answer 400, and no challenge, to an expired token.
         if let Some((token, _)) =
             self.tokens().get(&token_scope(url)).filter(|(_, until)| Instant::now() < *until)

@@ -301,6 +301,7 @@ impl Preparation {
                 .into_iter()
                 .collect(),
             needs_pull_secret: self.request.has_own_login(),
+            is_anonymous: self.request.is_anonymous,
             boot: if self.request.is_verbatim {
                 None
             } else {

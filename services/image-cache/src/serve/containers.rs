@@ -7,8 +7,10 @@ use bessemer_proto::v1;
 use bessemer_proto::v1::container_service_server::ContainerService;
 use tonic::{Request, Response, Status};
 
+use crate::access::Access;
 use crate::cache::Shared;
 use crate::error::PrepareError;
+use crate::fetch::Origins;
 use crate::registry::{self, PullSecret, Reference};
 
 /// Answers gRPC calls about containers.
@@ -36,12 +38,17 @@ impl ContainerService for Containers {
 }
 
 impl Containers {
+    fn origins(&self, access: &Access, source: &str, reference: &Reference) -> Arc<Origins> {
+        access.origins(&self.0.origins, source, &self.0.origins.registry_root(reference))
+    }
+
     async fn pin(
         &self,
         request: v1::PinContainerRequest,
     ) -> Result<v1::PinnedContainer, PrepareError> {
         let reference = reference_of(&request.source)?;
-        let origins = PullSecret(request.pull_secret).log_in(&self.0.origins)?;
+        let origins = self.origins(&Access(request.access), &request.source, &reference);
+        let origins = PullSecret(request.pull_secret).log_in(&origins)?;
         let digest = registry::pin(&origins, &reference).await?;
         let Reference { host, repository, .. } = &reference;
         Ok(v1::PinnedContainer {
@@ -55,7 +62,8 @@ impl Containers {
         request: v1::GetContainerManifestRequest,
     ) -> Result<v1::ContainerManifest, PrepareError> {
         let reference = reference_of(&request.source)?;
-        let origins = PullSecret(request.pull_secret).log_in(&self.0.origins)?;
+        let origins = self.origins(&Access(request.access), &request.source, &reference);
+        let origins = PullSecret(request.pull_secret).log_in(&origins)?;
         let architecture = Some(request.architecture.as_str()).filter(|name| !name.is_empty());
         let (manifest, blobs) = registry::container(&origins, &reference, architecture).await?;
         let Reference { host, repository, .. } = &reference;

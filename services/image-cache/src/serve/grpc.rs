@@ -20,6 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
+use crate::access::Access;
 use crate::cache::Shared;
 use crate::catalogue::{Entry, NotEvicted};
 use crate::error::{ERROR_DOMAIN, PrepareError};
@@ -142,7 +143,7 @@ impl ImageReplicaService for Images {
 impl Images {
     async fn prepare(&self, asked: v1::PrepareImageRequest) -> Result<PrepareStream, Status> {
         let spec = asked.image.unwrap_or_default().into();
-        let request = resolve::request(&self.0, spec, asked.name, None)
+        let request = resolve::request(&self.0, spec, asked.name, Access(asked.access))
             .await
             .map_err(|error| error.to_status())?;
         let is_older_member = request.is_named && !asked.is_copy;
@@ -202,8 +203,8 @@ impl Images {
         request: &request::Request,
     ) -> Result<Joined, Status> {
         let shared = Arc::clone(&self.0);
-        let source = request.spec.source.clone();
-        let found = blocking(move || shared.catalogue.use_content(&digest, &id, &source)).await?;
+        let wanted = request.clone();
+        let found = blocking(move || shared.catalogue.use_content(&digest, &id, &wanted)).await?;
         let found = found.map_err(|error| not_written(&self.0, error))?;
         let entry = found.ok_or_else(|| Status::not_found("no prepared image has this digest"))?;
         self.0.metrics.looked_up(Lookup::Hit);

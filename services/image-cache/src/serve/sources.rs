@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bessemer_image::digest::{Algorithm, Digest, Hasher};
-use bessemer_proto::v1;
 use bessemer_proto::v1::image_source_service_server::ImageSourceService;
+use bessemer_proto::{message, v1};
 use tonic::{Request, Response, Status};
 
+use crate::access::Access;
 use crate::cache::Shared;
 use crate::error::PrepareError;
 use crate::fetch::open_source;
@@ -39,12 +40,15 @@ impl Sources {
         asked: v1::DescribeSourceRequest,
     ) -> Result<v1::DescribeSourceResponse, PrepareError> {
         let shared = &*self.0;
-        let project = Some(asked.project.as_str()).filter(|project| !project.is_empty());
+        // An older member names only the project, and only for Glance.
+        let named = Some(asked.project).filter(|project| !project.is_empty()).map(|project| {
+            message!(v1::SourceAccess { project, granted_prefixes: vec!["*".to_owned()] })
+        });
         let mut request = resolve::request(
             shared,
             asked.image.unwrap_or_default().into(),
             String::new(),
-            project,
+            Access(asked.access.or(named)),
         )
         .await?;
         let mut image = request.spec.clone();

@@ -11,6 +11,7 @@ mod images;
 mod limits;
 mod origin;
 mod prepare;
+mod projects;
 mod refuse;
 mod registry;
 mod replicas;

@@ -1,4 +1,4 @@
-//! The rules for projects across a change of lessee, and across a restore.
+//! The rules for projects: their sources, a change of lessee, and a restore.
 
 use bessemer_client::Client;
 use bessemer_proto::v1::node_order::Action;
@@ -134,4 +134,29 @@ async fn held_node_gives_a_project_neither_its_console_nor_an_allocation() {
     for error in [allocation, console_error(&green).await] {
         assert!(error.contains("has not released it"), "{error}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_serves_a_project_only_with_a_grant() {
+    let cluster = start().await;
+    admin(&cluster, "node set n --lessee red");
+    let mut spec = deployment(&cluster);
+    let mut image = spec.image.take().unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::copy(image.source.trim_start_matches("file://"), file.path()).unwrap();
+    image.source = format!("file://{}", file.path().display());
+    let image = Box::pin(cluster.client.upload_if_needed(file.path(), image, drop)).await.unwrap();
+    let upload = image.source.clone();
+    spec.image = Some(image);
+    let request =
+        DeployNodeRequest { node: "n".into(), deployment: Some(spec), ..Default::default() };
+
+    let red = project(&cluster, "red");
+    red.deploy_node(request.clone()).await.unwrap();
+    let node = cluster.until_state("n", "deploy failed").await.unwrap();
+    let error = node.status.unwrap().last_error;
+    assert!(error.contains("projects.sources"), "{error}");
+    admin(&cluster, &format!("cluster settings projects.sources=red:{upload}"));
+    red.deploy_node(request).await.unwrap();
+    cluster.until_state("n", "active").await.unwrap();
 }

@@ -4,7 +4,7 @@
 
 use std::mem::discriminant;
 
-use crate::machine::rules::previewed_work;
+use crate::machine::rules::{previewed_work, sources};
 use crate::machine::{Command, CommandBody as Body, Event, SealedEvent, State, Subject};
 use crate::model::FeatureLevel;
 use crate::model::ids::{NodeId, RolloutId};
@@ -72,7 +72,9 @@ pub(super) fn start(
     let reset = terms.reset.clone();
     let is_previewed = events.iter().any(|it| matches!(it.1, Event::PreviewConfirmed { .. }));
     let previewed = is_previewed.then(|| previewed_work::of_order(state, events)).flatten();
-    let order = Order { id, kind, rollout, deployment, replaces, reset, previewed };
+    let rights = rollout.is_none().then(|| sources::of_order(state, node, &kind, terms, events));
+    let rights = rights.flatten();
+    let order = Order { id, kind, rollout, deployment, replaces, reset, previewed, rights };
     events.insert(0, (Subject::Node(node), Event::OperationStarted { order: Box::new(order) }));
 }
 

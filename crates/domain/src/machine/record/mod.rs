@@ -19,6 +19,7 @@ mod interruption;
 mod network;
 mod parts;
 mod power;
+mod source_rights;
 mod stored;
 mod system;
 mod tenancy;

@@ -9,6 +9,7 @@ use super::firmware::FirmwareUpdates;
 use super::identity::Identity;
 use super::inheritance::Inheritance;
 use super::interruption::{self, Interruption};
+use super::source_rights::{self, RightsById};
 use super::system::System;
 use super::tenancy::Tenancy;
 use super::warnings::{self, Warnings};
@@ -31,6 +32,7 @@ pub(crate) struct Parts {
     pub(crate) firmware: FirmwareUpdates,
     pub(crate) network: Attachment,
     pub(crate) tenancy: Tenancy,
+    pub(crate) source_rights: RightsById,
     pub(crate) erasure: Erasures,
     pub(crate) work: Work,
     pub(crate) hold: Option<Hold>,
@@ -59,6 +61,12 @@ impl Parts {
     /// A subject that reads another one comes before it.
     pub(super) fn fold(&mut self, node: &mut Node, change: &NodeChange<'_>) {
         self.tenancy.fold(node, self.system.previous_deployment(), change);
+        source_rights::fold(
+            &mut self.source_rights,
+            node,
+            self.system.previous_deployment(),
+            change,
+        );
         self.firmware.fold(node, &self.work.step_notes, change);
         warnings::fold(&mut self.warnings, node, change);
         let is_stopped = self.stopped_deployment().is_some();
@@ -108,6 +116,7 @@ impl Parts {
             firmware: FirmwareUpdates { may_be_running, installed },
             network,
             tenancy,
+            source_rights,
             erasure: Erasures { last, ordered_by },
             work: Work { progress: _, step_notes, inspected_at },
             hold,
@@ -148,6 +157,7 @@ impl Parts {
             moved_to,
             is_power_from_backup,
             agent_boot: boot,
+            source_rights,
         }
     }
 
@@ -190,6 +200,7 @@ impl Parts {
             },
             network: stored.network,
             tenancy: stored.handover,
+            source_rights: stored.source_rights,
             erasure: Erasures { last: stored.last_erasure, ordered_by: stored.cleaning_ordered_by },
             work: Work {
                 progress,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::agent::AgentBoot;
 use super::inheritance::Inheritance;
 use super::interruption::Interruption;
+use super::source_rights::RightsById;
 use super::system::Previous;
 use super::tenancy::Tenancy;
 use crate::machine::Hold;
@@ -126,4 +127,7 @@ pub struct StoredParts {
     /// The remains of the agent's last boot, if the node's ports are managed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) agent_boot: Option<AgentBoot>,
+    /// The projects that have named the sources of the deployments and the plan.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) source_rights: RightsById,
 }

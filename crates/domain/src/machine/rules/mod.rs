@@ -15,5 +15,6 @@ pub mod network;
 pub mod power;
 pub(crate) mod previewed_work;
 pub mod rollout;
+pub(crate) mod sources;
 pub mod system;
 pub mod tenancy;

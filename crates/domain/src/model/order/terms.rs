@@ -42,6 +42,10 @@ pub struct Terms {
     /// fail this condition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allocation: Option<AllocationCondition>,
+    /// From feature level 7, the caller's project. The order's sources are fetched with its rights.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(skip))]
+    pub project: Option<String>,
 }
 
 /// A condition on the allocation of an order's node.

@@ -1,7 +1,7 @@
 //! The settings that grant something to projects. Each is a list of `PROJECT:VALUE`.
 
 use super::Site;
-use super::settings::Key;
+use super::settings::{Key, PROJECT_SOURCES};
 use crate::model::node::{DeployInterface, FirmwareStep, Step};
 
 /// As a project or as a value, this matches all.
@@ -13,6 +13,7 @@ pub(crate) const DEPLOY_RAMDISK: &str = "deploy_ramdisk";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum GrantKind {
     Interface,
+    Source,
     Step,
 }
 
@@ -24,6 +25,7 @@ impl GrantKind {
         };
         let is_valid = match self {
             Self::Interface => value == DEPLOY_RAMDISK || value.parse::<DeployInterface>().is_ok(),
+            Self::Source => is_prefix(value),
             Self::Step => {
                 let raid = [Step::CreateVolumes, Step::DeleteVolumes].map(|it| it.to_string());
                 is_name(value, "_-")
@@ -39,10 +41,22 @@ impl GrantKind {
             Self::Interface => {
                 "a list of PROJECT:INTERFACE, such as red:bootc,*:anaconda,red:deploy_ramdisk"
             }
-
+            Self::Source => {
+                "a list of PROJECT:PREFIX, such as red:s3://images/red/,*:oci://quay.io/team/, \
+                 with http, https, oci, s3 or file URLs that have no query"
+            }
             Self::Step => "a list of PROJECT:STEP, such as red:firmware.update,*:my_plugin_step",
         }
     }
+}
+
+fn is_prefix(text: &str) -> bool {
+    let Some((scheme, rest)) = text.split_once("://") else { return false };
+    let has_login = rest.split('/').next().is_some_and(|host| host.contains('@'));
+    ["http", "https", "oci", "s3", "file"].contains(&scheme)
+        && !rest.is_empty()
+        && !has_login
+        && !rest.contains(|it: char| it.is_whitespace() || it.is_control() || "?#*".contains(it))
 }
 
 impl Site {
@@ -54,5 +68,11 @@ impl Site {
     /// Whether the setting grants this value to the project.
     pub(crate) fn grants(&self, key: Key<String>, project: &str, value: &str) -> bool {
         self.granted(key, project).any(|it| it == ANY || it == value)
+    }
+
+    /// The URL prefixes that the project may fetch with the site's logins. `*` matches all.
+    #[must_use]
+    pub fn granted_sources(&self, project: &str) -> Vec<String> {
+        self.granted(PROJECT_SOURCES, project).map(str::to_owned).collect()
     }
 }

@@ -164,6 +164,8 @@ settings! {
     PROJECT_INTERFACES<String>: "projects.deploy_interfaces" = OFF, Kind::Grants(GrantKind::Interface);
     /// The steps that are granted to projects, as PROJECT:STEP; `*` matches all.
     PROJECT_STEPS<String>: "projects.steps" = OFF, Kind::Grants(GrantKind::Step);
+    /// The URLs that projects may fetch with the site's logins, as PROJECT:PREFIX; `*` matches all.
+    PROJECT_SOURCES<String>: "projects.sources" = OFF, Kind::Grants(GrantKind::Source);
     /// The download source of deployments that set none.
     DOWNLOAD_SOURCE<ImageDownloadSource>: "agent.image_download_source" = "local", Kind::DownloadSource;
     /// Kernel parameters for nodes that boot their own `deploy_ramdisk` by iPXE.

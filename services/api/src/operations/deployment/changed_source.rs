@@ -16,6 +16,7 @@ impl Api {
     /// `None` if the source of `previous` is unchanged, or cannot change.
     pub(crate) async fn changed_source_warning(
         &self,
+        project: Option<&str>,
         node: &Node,
         previous: &Deployment,
     ) -> Option<String> {
@@ -38,6 +39,7 @@ impl Api {
             architecture: architecture.unwrap_or_default().to_owned(),
             deployed_image_id: previous.image.iter().map(|it| it.id.as_str()).collect(),
             deployed_container: previous.container.iter().map(|it| it.reference.as_str()).collect(),
+            access: self.source_access(project),
             ..Default::default()
         };
         let caches = self.image_caches();

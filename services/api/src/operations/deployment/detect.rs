@@ -32,6 +32,7 @@ impl Api {
         let request = v1::DescribeSourceRequest {
             image: Some(image.clone()),
             detect_container: true,
+            access: self.source_access(requester.who.project()),
             pull_secret: registry_login(self.keys.as_ref(), node, &image.source)
                 .unwrap_or_default(),
             architecture: node.architecture().unwrap_or(Architecture::Amd64).as_str().to_owned(),

@@ -94,6 +94,7 @@ impl Api {
     /// Adds to `terms` the warning about the first boot, and the digest of the source.
     pub(crate) async fn bind_deployment(
         &self,
+        project: Option<&str>,
         spec: &DeploymentSpec,
         pinned: Pinned,
         terms: &mut Terms,
@@ -104,9 +105,9 @@ impl Api {
         };
         let is_local = image.checksum.is_none() && image.source.starts_with("file://");
         if matches!(image.checksum, Some(ImageChecksum::File { .. })) {
-            terms.content.checksum = self.source_digest(image).await?;
+            terms.content.checksum = self.source_digest(project, image).await?;
         } else if is_local && pinned == Pinned::ListedAndLocal {
-            match self.source_digest(image).await {
+            match self.source_digest(project, image).await {
                 // A large file is not read in time.
                 Err(Failure::NoImageCache { .. }) => {}
                 digest => terms.content.checksum = digest?,

@@ -8,7 +8,7 @@ use bessemer_domain::model::node::{
 use bessemer_domain::model::order::{Content, ImageRequest};
 use bessemer_domain::model::site::settings;
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, deployment, ssh_key};
+use bessemer_wire::{Failure, deployment, source_access, ssh_key};
 
 use super::config_drive;
 use super::pipeline::Purpose;
@@ -139,6 +139,7 @@ impl Api {
         let request = v1::DescribeSourceRequest {
             image: Some(image.clone()),
             project: project.unwrap_or_default().to_owned(),
+            access: self.source_access(project),
             temporary_url: download_source == ImageDownloadSource::Swift,
             ..Default::default()
         };
@@ -195,14 +196,20 @@ impl Api {
         Err(Invalid::new(field, interface.as_str(), reason))
     }
 
+    pub(super) fn source_access(&self, project: Option<&str>) -> Option<v1::SourceAccess> {
+        source_access::of_project(&self.site(), project)
+    }
+
     /// The digest that the image's checksum file lists now, or that its local file has.
     pub(crate) async fn source_digest(
         &self,
+        project: Option<&str>,
         image: &ImageSpec,
     ) -> Result<Option<ImageChecksum>, Failure> {
         let request = v1::DescribeSourceRequest {
             image: Some(deployment::image_spec_to_proto(image)),
             read_checksum_file: true,
+            access: self.source_access(project),
             ..Default::default()
         };
         let described = self.image_caches().describe(&request).await?.image.unwrap_or_default();

@@ -66,7 +66,7 @@ impl Api {
             && own.checksum != image.checksum
         {
             if matches!(image.checksum, Some(ImageChecksum::File { .. })) {
-                checked.content.checksum = self.source_digest(image).await?;
+                checked.content.checksum = self.source_digest(project, image).await?;
             }
             running_digest = self.deployed_source_digest(system.deployment).await;
         }

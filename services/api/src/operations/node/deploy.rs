@@ -107,7 +107,8 @@ impl Api {
         warnings: &mut Vec<String>,
     ) -> Result<CommandBody, Failure> {
         let Target { requester, state, node, needs_digest } = target;
-        project::check_own_deployment(requester.who.project(), state, node)?;
+        let project = requester.who.project();
+        project::check_own_deployment(project, state, node)?;
         let mut given = request.deployment;
         let is_rest = requester.expects_ironic;
         let rebuild = (intent == Intent::Rebuild)
@@ -153,7 +154,7 @@ impl Api {
             terms.content = state.content_of_deployment(node, old);
             // Ironic's response has no body for a warning.
             if !is_rest {
-                warnings.extend(Box::pin(self.changed_source_warning(node, old)).await);
+                warnings.extend(Box::pin(self.changed_source_warning(project, node, old)).await);
             }
         }
         let body = command(state, intent, node, expected(request.version), spec.clone())?;
@@ -161,7 +162,7 @@ impl Api {
         warnings.extend(rebuild.iter().flat_map(|it| it.warnings(requested.as_ref(), &spec)));
         let is_open = needs_digest && terms.content == Content::default();
         let pinned = if is_open { Pinned::ListedAndLocal } else { Pinned::None };
-        self.bind_deployment(&spec, pinned, terms).await?;
+        self.bind_deployment(project, &spec, pinned, terms).await?;
         // The ledger's own rejection, such as for a wrong state, comes first.
         let is_accepted = || {
             let trial = self.with_terms(state, body.clone(), terms.clone());

@@ -15,7 +15,7 @@ use bessemer_domain::Reason;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{Architecture, Deployment, KernelAndRamdisk, Node};
 use bessemer_image::format::VERBATIM;
-use bessemer_proto::v1::{Image, ImageSpec, PrepareImageRequest};
+use bessemer_proto::v1::{Image, ImageSpec, PrepareImageRequest, SourceAccess};
 use bessemer_runtime::trace::Trace;
 use iso::Layout;
 pub(crate) use serve::router;
@@ -39,11 +39,18 @@ pub(crate) struct Boot {
     source: Option<String>,
     kernel: Option<KernelAndRamdisk>,
     architecture: Option<Architecture>,
+    access: Option<SourceAccess>,
 }
 
 impl Boot {
-    pub(crate) fn of_instance(node: &Node, deployment: &Deployment, part: Part) -> Self {
+    pub(crate) fn of_instance(
+        node: &Node,
+        deployment: &Deployment,
+        part: Part,
+        access: Option<SourceAccess>,
+    ) -> Self {
         Self {
+            access,
             id: deployment.id,
             source: part.source(&deployment.spec).map(str::to_owned),
             kernel: deployment.spec.network_boot.clone(),
@@ -52,7 +59,13 @@ impl Boot {
     }
 
     pub(crate) fn of_agent(plan: CommandId, source: &str) -> Self {
-        Self { id: plan, source: Some(source.to_owned()), kernel: None, architecture: None }
+        Self {
+            id: plan,
+            source: Some(source.to_owned()),
+            kernel: None,
+            architecture: None,
+            access: None,
+        }
     }
 
     fn key(&self) -> MediumKey {
@@ -124,30 +137,15 @@ impl BootMedia {
 
     /// The medium from the present sources.
     async fn reopen(&self, wanted: &Boot) -> Result<Arc<Medium>, PrepareError> {
+        let trace = Trace::of(wanted.id.as_uuid().as_u128());
+        let fetch = |source| prepare(&*self.images, trace, source, "", wanted.access.clone());
         let medium = match (&wanted.source, &wanted.kernel) {
             (Some(source), _) => {
-                let file =
-                    prepare(&*self.images, Trace::of(wanted.id.as_uuid().as_u128()), source, "")
-                        .await?;
+                let file = fetch(source).await?;
                 Medium { size_bytes: size_of(&file), layout: None, files: vec![(0, file)] }
             }
             (None, Some(boot)) => {
-                let files = [
-                    prepare(
-                        &*self.images,
-                        Trace::of(wanted.id.as_uuid().as_u128()),
-                        &boot.kernel,
-                        "",
-                    )
-                    .await?,
-                    prepare(
-                        &*self.images,
-                        Trace::of(wanted.id.as_uuid().as_u128()),
-                        &boot.ramdisk,
-                        "",
-                    )
-                    .await?,
-                ];
+                let files = [fetch(&boot.kernel).await?, fetch(&boot.ramdisk).await?];
                 let layout = self
                     .layout(
                         files.each_ref().map(size_of),
@@ -197,6 +195,7 @@ pub(crate) async fn prepare(
     trace: Trace,
     source: &str,
     checksum: &str,
+    access: Option<SourceAccess>,
 ) -> Result<Image, PrepareError> {
     let image = ImageSpec {
         source: source.to_owned(),
@@ -204,7 +203,8 @@ pub(crate) async fn prepare(
         disk_format: VERBATIM.to_owned(),
         ..ImageSpec::default()
     };
-    let request = PrepareImageRequest { image: Some(image), ..PrepareImageRequest::default() };
+    let request =
+        PrepareImageRequest { image: Some(image), access, ..PrepareImageRequest::default() };
     caches.prepare(trace, &request, &|_| {}).await
 }
 

@@ -93,7 +93,11 @@ fn body(server: Arc<Server>, boot: Boot, medium: Arc<Medium>, range: Range<u64>)
 }
 
 impl Server {
-    fn find(Found { node, secrets }: &Found, token: &str, name: &str) -> Option<Boot> {
+    fn find(
+        Found { node, secrets, source_access }: &Found,
+        token: &str,
+        name: &str,
+    ) -> Option<Boot> {
         if token == secrets.agent_token() {
             let plan =
                 node.plan.as_ref().filter(|_| node.expects_agent() || node.agent.is_some())?;
@@ -108,6 +112,7 @@ impl Server {
             node,
             deployment,
             served.into_iter().find(|part| part.name() == name)?,
+            source_access.clone(),
         ))
     }
 

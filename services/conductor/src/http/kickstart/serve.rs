@@ -92,7 +92,7 @@ async fn heartbeat(
 impl Face {
     /// The node's kickstart, for the first who asks since the machine was booted.
     async fn kickstart(&self, node: &str) -> Result<String, Refusal> {
-        let Found { node, secrets } = self.installing(node).await?;
+        let Found { node, secrets, .. } = self.installing(node).await?;
         let token = self.token(&node)?;
         let template = node.deployment.as_deref().and_then(|it| it.ks_template.clone());
         let urls = report_urls(&self.cluster.replica, &node, &secrets, Some(&self.base_url));

@@ -105,7 +105,7 @@ impl Face {
     }
 
     async fn script_for(&self, found: &Found, architecture: Option<Architecture>) -> Script {
-        let Found { node, secrets } = found;
+        let Found { node, secrets, .. } = found;
         if node.expects_installer() {
             return installer_script(node, &self.url);
         }
