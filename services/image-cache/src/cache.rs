@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bessemer_image::permit::{PermitKey, masked};
 use bessemer_proto::v1;
-use tokio::sync::Semaphore;
+
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -24,22 +24,12 @@ use crate::request::{Request, Source};
 use crate::resolve;
 use crate::retention::Retention;
 use crate::serve::{BlockLists, Shares};
+use crate::slots::Slots;
 use crate::uploads::Uploads;
 
-/// Preparations at once. Each uses all cores; the second one fills the gaps in which the first
-/// waits for its source. More would only make all of them later.
-const MAX_PREPARATIONS: usize = 2;
-
-/// Of these, how many may be of images that nobody waits for, which takes long. The rest is for deployments that wait.
-const MAX_PREFETCHES: usize = MAX_PREPARATIONS - 1;
-
-/// A download that gains less than this within [`SLOW_INTERVAL`] waits for its origin, not for a processor. It gives its slot
-/// to the next image.
-const SLOW_BYTES: u64 = 4 << 20;
-const SLOW_INTERVAL: Duration = Duration::from_secs(3);
-
-/// Slow downloads that run beside the other preparations. Each holds a few threads and a connection.
-const MAX_SLOW_DOWNLOADS: usize = 64;
+/// A project's preparation ends after this time without a caller. A conductor that takes over asks
+/// again within it.
+const ABANDON_AFTER: Duration = Duration::from_secs(15);
 
 /// What all parts of the cache work on.
 pub(crate) struct Shared {
@@ -59,9 +49,7 @@ pub(crate) struct Shared {
     pub(crate) permit_keys: Vec<PermitKey>,
     pub(crate) metrics: Metrics,
     pub(crate) jobs: Jobs,
-    slots: Semaphore,
-    prefetch_slots: Semaphore,
-    slow_slots: Semaphore,
+    slots: Slots,
     tasks: TaskTracker,
     cancelled: CancellationToken,
 }
@@ -90,9 +78,7 @@ impl Shared {
             uploads: Uploads::default(),
             metrics: Metrics::default(),
             jobs: Jobs::default(),
-            slots: Semaphore::new(MAX_PREPARATIONS),
-            prefetch_slots: Semaphore::new(MAX_PREFETCHES),
-            slow_slots: Semaphore::new(MAX_SLOW_DOWNLOADS),
+            slots: Slots::default(),
             tasks: TaskTracker::new(),
             config,
             base_url,
@@ -118,28 +104,30 @@ impl Shared {
         let join = move || {
             let mut lookup = Lookup::Joined;
 
-            let joined = this.jobs.join_or(&key, request.is_awaited, || {
-                let found = this.catalogue.use_key(&key).map_err(|source| {
-                    PrepareError::storage("write", this.layout.entry(&key), source)
-                })?;
-                if let Some(entry) = found {
-                    this.spread(&entry, &request);
-                    lookup = Lookup::Hit;
-                    return Ok(Begun::Prepared(Box::new(entry)));
-                }
-                lookup = Lookup::Miss;
-                let progress = Progress::new(request.is_awaited);
-                this.spawn(Preparation {
-                    shared: Arc::clone(&this),
-                    request: request.clone(),
-                    origins,
-                    key: key.clone(),
-                    expected,
-                    level,
-                    progress: progress.clone(),
+            let joined =
+                this.jobs.join_or(&key, request.is_awaited, request.access.project(), || {
+                    let found = this.catalogue.use_key(&key, request.access.project()).map_err(
+                        |source| PrepareError::storage("write", this.layout.entry(&key), source),
+                    )?;
+                    if let Some(entry) = found {
+                        this.spread(&entry, &request);
+                        lookup = Lookup::Hit;
+                        return Ok(Begun::Prepared(Box::new(entry)));
+                    }
+                    lookup = Lookup::Miss;
+                    let progress =
+                        Progress::new(request.is_awaited).for_project(request.access.project());
+                    this.spawn(Preparation {
+                        shared: Arc::clone(&this),
+                        request: request.clone(),
+                        origins,
+                        key: key.clone(),
+                        expected,
+                        level,
+                        progress: progress.clone(),
+                    });
+                    Ok(Begun::Job(progress))
                 });
-                Ok(Begun::Job(progress))
-            });
             this.metrics.looked_up(lookup);
             joined
         };
@@ -172,32 +160,23 @@ impl Shared {
         let waiting = self.metrics.waiting();
         let progress = preparation.progress.clone();
         progress.report(Phase::Queued, 0, 0);
-        // A deployment may come to want what was to be prepared ahead, and is not to wait for other such images.
-        let prefetch_slot = tokio::select! {
-            biased;
-            () = progress.awaited() => None,
-            slot = self.prefetch_slots.acquire() => Some(slot),
-        };
-        let Ok(slot) = self.slots.acquire().await else { return Err(PrepareError::Lost) };
-        drop(waiting);
-        progress.report(Phase::Resolving, 0, 0);
-        let _running = self.metrics.running();
         let is_download = !matches!(preparation.request.source, Source::File(_));
-        let hold_slot = async {
-            let slots = (prefetch_slot, slot);
-            let _slow_slot = if is_download {
-                progress.slower_than(SLOW_BYTES, SLOW_INTERVAL).await;
-                let slow_slot = self.slow_slots.acquire().await;
-                drop(slots);
-                Some(slow_slot)
-            } else {
-                None
-            };
-            self.cancelled.cancelled().await;
+        let run = async {
+            let slot = self.slots.acquire(preparation.request.access.project(), &progress);
+            let slot = progress.abandoned().run_until_cancelled(slot).await;
+            let slot = slot.ok_or(PrepareError::Lost)?;
+            drop(waiting);
+            progress.report(Phase::Resolving, 0, 0);
+            let _running = self.metrics.running();
+            tokio::select! {
+                entry = preparation.run() => entry,
+                () = slot.hold(&progress, is_download) => Err(PrepareError::Lost),
+            }
         };
         tokio::select! {
-            entry = preparation.run() => entry,
-            () = hold_slot => Err(PrepareError::Lost),
+            entry = Box::pin(run) => entry,
+            () = progress.abandon_after(ABANDON_AFTER) => Err(PrepareError::Lost),
+            () = self.cancelled.cancelled() => Err(PrepareError::Lost),
         }
     }
 

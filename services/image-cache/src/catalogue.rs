@@ -5,7 +5,7 @@ use std::fmt;
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bessemer_image::boot::Boot;
@@ -86,6 +86,9 @@ pub(crate) struct Entry {
     /// The source was fetched for a project, without the login that the cache has for the server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_anonymous: bool,
+    /// The project to which its size counts, until the site or another project asks for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) project: Option<String>,
     /// Its boot capabilities. Entries of older versions lack it, and are examined when the cache starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) boot: Option<Boot>,
@@ -174,6 +177,8 @@ struct Kept {
     id: ManifestDigest,
     used_at: SystemTime,
     touched_at: SystemTime,
+    /// Each response that is being sent holds a clone.
+    readers: Arc<()>,
 }
 
 /// Why an image is not dropped though somebody asked for it.
@@ -284,9 +289,12 @@ impl Catalogue {
     }
 
     /// The entry of a key; counts as a use.
-    pub(crate) fn use_key(&self, key: &Key) -> io::Result<Option<Entry>> {
+    pub(crate) fn use_key(&self, key: &Key, project: Option<&str>) -> io::Result<Option<Entry>> {
         let mut all = self.lock();
         let Some(kept) = all.get_mut(key) else { return Ok(None) };
+        if kept.entry.project.take_if(|it| Some(it.as_str()) != project).is_some() {
+            self.write(key, &kept.entry)?;
+        }
         self.mark_used(key, kept)?;
         Ok(Some(kept.entry.clone()))
     }
@@ -355,6 +363,11 @@ impl Catalogue {
         Ok(Some(kept.entry.clone()))
     }
 
+    /// Keeps another project from displacing the image, until the result is dropped.
+    pub(crate) fn reading(&self, id: ManifestDigest) -> Option<Arc<()>> {
+        self.lock().values().find(|kept| kept.id == id).map(|kept| Arc::clone(&kept.readers))
+    }
+
     fn mark_used(&self, key: &Key, kept: &mut Kept) -> io::Result<()> {
         kept.used_at = SystemTime::now();
         let since_touched = kept.used_at.duration_since(kept.touched_at).unwrap_or_default();
@@ -415,12 +428,17 @@ impl Catalogue {
 
     /// Drops unused images until `bytes` fit within the limit. Uploaded images cannot be prepared
     /// again, so they give way only to a finished image, in [`Self::insert`].
-    pub(crate) fn make_room(&self, bytes: u64) -> Result<(), NotInserted> {
+    pub(crate) fn make_room(&self, bytes: u64, project: Option<&str>) -> Result<(), NotInserted> {
         let mut all = self.lock();
-        let mut images = self.retention.in_the_way(&usage(&all), bytes)?;
+        let mut images = self.retention.in_the_way(&usage(&all), bytes, project)?;
         let is_upload = |kept: &Kept| uploads::id_of(&kept.entry.spec.source).is_some();
         images.retain(|image| !all.values().any(|kept| kept.id == image.id && is_upload(kept)));
         Ok(self.give_up(&mut all, &images)?)
+    }
+
+    /// Refuses a size that even an empty cache has no room for.
+    pub(crate) fn check_size(&self, bytes: u64) -> Result<(), NoRoom> {
+        self.retention.in_the_way(&[], bytes, None).map(drop)
     }
 
     /// Puts a finished pack and its manifest in their places, and adds their entry. Room is made first, so that the
@@ -436,14 +454,18 @@ impl Catalogue {
         // The same image may be dropped under another key, but not between its files and this entry.
         let mut all = self.lock();
         if all.values().all(|kept| kept.id != id) {
-            let images = self.retention.in_the_way(&usage(&all), entry.stored_bytes())?;
+            let images = self.retention.in_the_way(
+                &usage(&all),
+                entry.stored_bytes(),
+                entry.project.as_deref(),
+            )?;
             self.give_up(&mut all, &images)?;
         }
         durable::publish(pack, &self.layout.pack(id))?;
         durable::publish(manifest, &self.layout.manifest(id))?;
         self.write(&key, &entry)?;
         let now = SystemTime::now();
-        all.insert(key, Kept { entry, id, used_at: now, touched_at: now });
+        all.insert(key, Kept { entry, id, used_at: now, touched_at: now, readers: Arc::default() });
         Ok(())
     }
 
@@ -551,10 +573,18 @@ impl Catalogue {
 /// How each image is used, all its keys together.
 fn usage(all: &BTreeMap<Key, Kept>) -> Vec<Usage> {
     let (now, mut images) = (SystemTime::now(), BTreeMap::new());
-    for Kept { entry, id, used_at, .. } in all.values() {
+    for Kept { entry, id, used_at, readers, .. } in all.values() {
         let idle = now.duration_since(*used_at).unwrap_or_default();
-        let unpinned = Usage { id: *id, idle, stored_bytes: entry.stored_bytes(), pinned: false };
-        let image = images.entry(id).or_insert(unpinned);
+        let image = images.entry(id).or_insert_with(|| Usage {
+            id: *id,
+            idle,
+            stored_bytes: entry.stored_bytes(),
+            pinned: false,
+            project: entry.project.clone(),
+            is_read: false,
+        });
+        image.project.take_if(|it| Some(&*it) != entry.project.as_ref());
+        image.is_read |= Arc::strong_count(readers) > 1;
         image.idle = image.idle.min(idle);
         image.pinned |= entry.pinned;
     }
@@ -576,5 +606,5 @@ fn read_entry(layout: &Layout, key: &Key) -> Option<Kept> {
         let manifest = manifest.and_then(|bytes| Manifest::parse(bytes, Some(&id)).ok());
         entry.boot = manifest.and_then(|manifest| boot::examine(&manifest, &layout.pack(id)));
     }
-    is_whole.then_some(Kept { entry, id, used_at, touched_at: used_at })
+    is_whole.then_some(Kept { entry, id, used_at, touched_at: used_at, readers: Arc::default() })
 }

@@ -38,7 +38,8 @@ pub struct Config {
     /// How long an image that is not pinned is kept after its last use; 0 is no limit. A week by default, as Ironic's
     /// `image_cache_ttl`.
     pub cache_ttl_seconds: u64,
-    /// How long an image is protected from eviction after it was prepared, requested or read.
+    /// The time for which an image is not evicted after it was prepared, requested or read. A
+    /// project that has more than its share of the cache loses that protection to other callers.
     pub keep_used_seconds: u64,
     /// gRPC URLs of the site's other image caches. Peers copy prepared images from each other instead of preparing them
     /// again.

@@ -35,6 +35,7 @@ mod resolve;
 mod retention;
 mod serve;
 mod service;
+mod slots;
 mod space;
 mod uploads;
 

@@ -1,5 +1,6 @@
 //! Which images are kept: the limits of size and age, and what is kept whatever they say.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bessemer_image::pack::ManifestDigest;
@@ -7,13 +8,17 @@ use bessemer_image::pack::ManifestDigest;
 use crate::config::Config;
 
 /// How an image is used.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Usage {
     pub(crate) id: ManifestDigest,
     /// Since it was last prepared, asked for or read.
     pub(crate) idle: Duration,
     pub(crate) stored_bytes: u64,
     pub(crate) pinned: bool,
+    /// The project to which it counts, if no other caller has asked for it.
+    pub(crate) project: Option<String>,
+    /// Whether a response is being sent from it.
+    pub(crate) is_read: bool,
 }
 
 /// An image that has no room beside those that cannot be dropped.
@@ -63,19 +68,45 @@ impl Retention {
         self.surplus(images, self.limit_bytes)
     }
 
-    /// The images that have to go for a new one of `needed_bytes`.
+    /// The images that have to go for a new one of `needed_bytes`, which `project` asks for.
     pub(crate) fn in_the_way(
         &self,
         images: &[Usage],
         needed_bytes: u64,
+        project: Option<&str>,
     ) -> Result<Vec<Usage>, NoRoom> {
         let limit_bytes = self.limit_bytes;
-        let kept = images.iter().filter(|image| self.is_kept(image));
-        let kept_bytes = kept.map(|image| image.stored_bytes).sum();
-        match limit_bytes.checked_sub(needed_bytes) {
-            Some(room_bytes) if kept_bytes <= room_bytes => Ok(self.surplus(images, room_bytes)),
-            Some(_) | None => Err(NoRoom { needed_bytes, limit_bytes, kept_bytes }),
+        let kept_bytes = self.kept_bytes(images);
+        let no_room = || NoRoom { needed_bytes, limit_bytes, kept_bytes };
+        let room_bytes = limit_bytes.checked_sub(needed_bytes).ok_or_else(no_room)?;
+        let users: BTreeSet<_> =
+            images.iter().map(|it| it.project.as_deref()).chain([project]).collect();
+        let share_bytes = limit_bytes / users.len() as u64;
+
+        let mut rest = images.to_vec();
+        let mut dropped = Vec::new();
+        while rest.iter().map(|it| it.stored_bytes).sum::<u64>() > room_bytes {
+            // A project does not displace its own recent images, whose deployments may need them.
+            let is_blocked = self.kept_bytes(&rest) > room_bytes;
+            let may_go = |image: &Usage| {
+                !self.is_kept(image)
+                    || (is_blocked
+                        && !image.pinned
+                        && !image.is_read
+                        && image.project.as_deref() != project)
+            };
+            let Some(index) = above_share(&rest, share_bytes, may_go) else { break };
+            dropped.push(rest.remove(index));
         }
+        if self.kept_bytes(&rest) > room_bytes {
+            return Err(no_room());
+        }
+        dropped.extend(self.surplus(&rest, room_bytes));
+        Ok(dropped)
+    }
+
+    fn kept_bytes(&self, images: &[Usage]) -> u64 {
+        images.iter().filter(|image| self.is_kept(image)).map(|image| image.stored_bytes).sum()
     }
 
     fn is_kept(&self, image: &Usage) -> bool {
@@ -92,8 +123,26 @@ impl Retention {
             left_bytes -= image.stored_bytes;
             goes
         };
-        idle.into_iter().take_while(goes).copied().collect()
+        idle.into_iter().take_while(goes).cloned().collect()
     }
+}
+
+/// The least recently used image that may go, of the project that is furthest above its share.
+fn above_share(
+    images: &[Usage],
+    share_bytes: u64,
+    may_go: impl Fn(&Usage) -> bool,
+) -> Option<usize> {
+    let mut used = BTreeMap::<_, u64>::new();
+    for image in images.iter().filter(|it| it.project.is_some()) {
+        *used.entry(&image.project).or_default() += image.stored_bytes;
+    }
+    let ranked =
+        images.iter().enumerate().filter(|it| may_go(it.1)).filter_map(|(index, image)| {
+            let used_bytes = used.get(&image.project).filter(|bytes| **bytes > share_bytes)?;
+            Some((used_bytes, image.idle, index))
+        });
+    ranked.max().map(|(.., index)| index)
 }
 
 #[cfg(test)]
@@ -107,6 +156,8 @@ mod tests {
             idle: Duration::from_secs((*seconds).into()),
             stored_bytes: 10,
             pinned: pinned_ones.contains(seconds),
+            project: None,
+            is_read: false,
         };
         idle_seconds.iter().map(image).collect()
     }
@@ -137,9 +188,26 @@ mod tests {
     }
 
     #[test]
+    fn project_above_its_share_gives_way_except_with_an_image_that_is_read() {
+        let mut images = images(&[1, 2, 3, 40], &[]);
+        images[..3].iter_mut().for_each(|it| it.project = Some("red".to_owned()));
+        images[2].is_read = true;
+        let in_the_way = |bytes, project| {
+            retention(45, 0).in_the_way(&images, bytes, project).ok().map(|it| idle_seconds(&it))
+        };
+        assert_eq!(in_the_way(15, Some("blue")), Some(vec![40]));
+        assert_eq!(in_the_way(20, Some("blue")), Some(vec![2, 40]));
+        assert_eq!(in_the_way(20, None), Some(vec![2, 40]));
+        assert_eq!(in_the_way(20, Some("red")), None);
+        assert_eq!(in_the_way(30, None), None, "red is within its share then");
+        assert_eq!(in_the_way(40, Some("blue")), None);
+    }
+
+    #[test]
     fn nothing_goes_for_an_image_that_would_not_fit_even_then() {
         let (retention, images) = (retention(45, 0), images(&[20, 1, 30, 50], &[50]));
-        let in_the_way = |bytes| retention.in_the_way(&images, bytes).map(|it| idle_seconds(&it));
+        let in_the_way =
+            |bytes| retention.in_the_way(&images, bytes, None).map(|it| idle_seconds(&it));
         assert_eq!(in_the_way(5), Ok(vec![]));
         assert_eq!(in_the_way(6), Ok(vec![30]));
         assert_eq!(in_the_way(25), Ok(vec![30, 20]));

@@ -173,7 +173,10 @@ fn make_room(shared: &Shared, active: &Active, id: Uuid) -> Result<(), PrepareEr
     let path = shared.layout.uploads_dir();
     let failed = |error| PrepareError::storage("examine", &path, error);
     let total_bytes = active.values().map(|it| it.bytes).fold(0, u64::saturating_add);
-    shared.catalogue.make_room(total_bytes).map_err(|it| it.of_source(&source_of(id), &path))?;
+    shared
+        .catalogue
+        .make_room(total_bytes, None)
+        .map_err(|it| it.of_source(&source_of(id), &path))?;
     trim(shared, active).map_err(failed)?;
     let needed_bytes = active.values().map(|it| it.bytes.saturating_sub(it.written_bytes)).sum();
     let spare = || Space::of(&path).map(Space::spare_bytes).map_err(failed);

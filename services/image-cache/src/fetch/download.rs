@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
+use tokio_util::sync::CancellationToken;
 use url::Url;
 
 use super::{FetchError, Origins};
@@ -50,6 +51,7 @@ pub(crate) struct Download {
     /// The pause that the server has asked for with `Retry-After`.
     retry_after: Duration,
     pace: Pace,
+    cancelled: CancellationToken,
     body: Option<BoxStream<'static, reqwest::Result<Bytes>>>,
 }
 
@@ -116,6 +118,7 @@ impl Download {
             attempts: 0,
             retry_after: Duration::ZERO,
             pace: Pace::default(),
+            cancelled: CancellationToken::new(),
             body: None,
         }
     }
@@ -139,8 +142,18 @@ impl Download {
         self.is_gzip_encoded
     }
 
+    /// The same download, which fails once `cancelled` is.
+    pub(crate) fn until(self, cancelled: CancellationToken) -> Self {
+        Self { cancelled, ..self }
+    }
+
     /// The next piece; nothing at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, PrepareError> {
+        let cancelled = self.cancelled.clone();
+        cancelled.run_until_cancelled(self.receive()).await.unwrap_or(Err(PrepareError::Lost))
+    }
+
+    async fn receive(&mut self) -> Result<Option<Bytes>, PrepareError> {
         loop {
             let Some(body) = &mut self.body else {
                 self.reconnect().await?;

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use crate::catalogue::{Entry, Key};
 use crate::error::PrepareError;
@@ -46,12 +47,18 @@ pub(crate) struct JobState {
     pub(crate) phase_since: Instant,
     /// Whether one of the callers waits for the image, and not all want it prepared ahead.
     is_awaited: bool,
+    /// The project that has started it, until the site joins.
+    project: Option<String>,
     pub(crate) outcome: Option<Outcome>,
 }
 
 /// Where a preparation tells how far it is.
 #[derive(Clone, Debug)]
-pub(crate) struct Progress(Arc<watch::Sender<JobState>>);
+pub(crate) struct Progress {
+    state: Arc<watch::Sender<JobState>>,
+    shared: CancellationToken,
+    abandoned: CancellationToken,
+}
 
 impl Progress {
     pub(crate) fn new(is_awaited: bool) -> Self {
@@ -61,15 +68,60 @@ impl Progress {
             total_bytes: 0,
             phase_since: Instant::now(),
             is_awaited,
+            project: None,
             outcome: None,
         };
-        Self(Arc::new(watch::Sender::new(state)))
+        Self {
+            state: Arc::new(watch::Sender::new(state)),
+            shared: CancellationToken::new(),
+            abandoned: CancellationToken::new(),
+        }
+    }
+
+    pub(crate) fn for_project(self, project: Option<&str>) -> Self {
+        self.state.send_modify(|state| state.project = project.map(str::to_owned));
+        self
+    }
+
+    /// Cancelled once the site or another project wants the image too.
+    pub(crate) const fn shared(&self) -> &CancellationToken {
+        &self.shared
+    }
+
+    /// Cancelled once the preparation is to give up its place in the queue, or its download.
+    pub(crate) const fn abandoned(&self) -> &CancellationToken {
+        &self.abandoned
+    }
+
+    /// Abandons a project's preparation that has had no caller for `grace`. Never returns, because
+    /// the preparation must still remove its files.
+    pub(crate) async fn abandon_after(&self, grace: Duration) {
+        while self.state.borrow().project.is_some() && !self.abandoned.is_cancelled() {
+            self.state.closed().await;
+            tokio::time::sleep(grace).await;
+            if let Some(project) = &self.state.borrow().project
+                && self.state.receiver_count() == 0
+            {
+                tracing::info!(project, "preparation ended, because nobody waits for it");
+                self.abandoned.cancel();
+            }
+        }
+        std::future::pending().await
+    }
+
+    fn share_with(&self, project: Option<&str>) {
+        self.state.send_modify(|state| {
+            if state.project.as_deref() != project {
+                self.shared.cancel();
+                state.project.take_if(|_| project.is_none());
+            }
+        });
     }
 
     /// Tells how far the present phase is. While a source is downloaded and converted at once, the
     /// download is what is told until it ends.
     pub(crate) fn report(&self, phase: Phase, done_bytes: u64, total_bytes: u64) {
-        self.0.send_if_modified(|state| {
+        self.state.send_if_modified(|state| {
             let downloads =
                 state.phase == Phase::Downloading && state.done_bytes < state.total_bytes;
             if downloads && phase == Phase::Converting {
@@ -88,13 +140,13 @@ impl Progress {
     /// Returns as soon as somebody waits for the image.
     pub(crate) async fn awaited(&self) {
         // Fails without a sender only, and that is here.
-        let _ = self.0.subscribe().wait_for(|state| state.is_awaited).await;
+        let _ = self.state.subscribe().wait_for(|state| state.is_awaited).await;
     }
 
     /// Returns once the preparation has advanced by less than `bytes` within one `interval`.
     pub(crate) async fn slower_than(&self, bytes: u64, interval: Duration) {
         let position = || {
-            let state = self.0.borrow();
+            let state = self.state.borrow();
             (state.phase, state.done_bytes)
         };
         loop {
@@ -108,17 +160,17 @@ impl Progress {
     }
 
     pub(crate) fn is_awaited(&self) -> bool {
-        self.0.borrow().is_awaited
+        self.state.borrow().is_awaited
     }
 
     /// Adds a caller, which may be the first one that waits for the result.
     pub(crate) fn join(&self, is_awaited: bool) -> Job {
-        self.0.send_modify(|state| state.is_awaited |= is_awaited);
-        self.0.subscribe()
+        self.state.send_modify(|state| state.is_awaited |= is_awaited);
+        self.state.subscribe()
     }
 
     fn finish(&self, outcome: Outcome) {
-        self.0.send_modify(|state| state.outcome = Some(outcome));
+        self.state.send_modify(|state| state.outcome = Some(outcome));
     }
 }
 
@@ -136,16 +188,18 @@ impl Jobs {
         &self,
         key: &Key,
         is_awaited: bool,
+        project: Option<&str>,
         begin: impl FnOnce() -> Result<Begun, E>,
     ) -> Result<Joined, E> {
         let mut jobs = self.lock();
         if let Some(progress) = jobs.get(key) {
+            progress.share_with(project);
             return Ok(Joined::Job(progress.join(is_awaited)));
         }
         match begin()? {
             Begun::Prepared(entry) => Ok(Joined::Prepared(entry)),
             Begun::Job(progress) => {
-                let job = progress.0.subscribe();
+                let job = progress.state.subscribe();
                 jobs.insert(key.clone(), progress);
                 Ok(Joined::Job(job))
             }
@@ -174,7 +228,7 @@ impl Jobs {
     ) {
         let mut jobs = self.lock();
         // After `close_with`, the key may belong to a newer job.
-        if jobs.get(key).is_some_and(|open| Arc::ptr_eq(&open.0, &progress.0)) {
+        if jobs.get(key).is_some_and(|open| Arc::ptr_eq(&open.state, &progress.state)) {
             jobs.remove(key);
         }
         progress.finish(Arc::new(outcome));
@@ -206,7 +260,7 @@ mod tests {
     fn request(jobs: &Jobs, key: &Key) -> Option<Progress> {
         let mut started = None;
         let begin = || Ok::<_, ()>(Begun::Job(started.insert(Progress::new(true)).clone()));
-        jobs.join_or(key, true, begin).unwrap();
+        jobs.join_or(key, true, None, begin).unwrap();
         started
     }
 
@@ -219,9 +273,27 @@ mod tests {
         let second = request(&jobs, &key).expect("a new job");
 
         jobs.finish(&key, &first, Err(PrepareError::Lost));
-        assert!(first.0.borrow().outcome.is_some());
-        assert!(second.0.borrow().outcome.is_none());
+        assert!(first.state.borrow().outcome.is_some());
+        assert!(second.state.borrow().outcome.is_none());
         assert!(request(&jobs, &key).is_none(), "the second job is still open");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_projects_preparation_without_callers_is_abandoned() {
+        const GRACE: Duration = Duration::from_secs(15);
+        for (project, joiner, is_waited_for, expected) in [
+            (Some("red"), Some("red"), false, true),
+            (Some("red"), Some("blue"), false, true),
+            (Some("red"), Some("red"), true, false),
+            (Some("red"), None, false, false),
+            (None, Some("red"), false, false),
+        ] {
+            let progress = Progress::new(true).for_project(project);
+            progress.share_with(joiner);
+            let _job = is_waited_for.then(|| progress.join(true));
+            tokio::time::timeout(GRACE * 2, progress.abandon_after(GRACE)).await.unwrap_err();
+            assert_eq!(progress.abandoned().is_cancelled(), expected, "{project:?} {joiner:?}");
+        }
     }
 
     #[test]

@@ -33,6 +33,8 @@ use crate::request::{Request, Source};
 use crate::{digests, durable, uploads};
 use convert::Staged;
 
+const SIZE_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
+
 const STAGED_PACK: &str = "pack";
 const STAGED_MANIFEST: &str = "manifest";
 
@@ -64,7 +66,7 @@ impl Preparation {
         this.shared.uploads.hold(this.source_url());
         let converted = match this.copy_of_peer().await {
             Some(copied) => Ok(copied),
-            None => this.convert_source().await,
+            None => this.convert_within_limit().await,
         };
         this.blocking(move |this| {
             let published = converted.and_then(|converted| this.publish(converted));
@@ -93,6 +95,36 @@ impl Preparation {
                 None
             }
         }
+    }
+
+    /// Ends a project's download once its file or its pack is larger than the whole cache.
+    async fn convert_within_limit(self: &Arc<Self>) -> Result<Converted, PrepareError> {
+        let mut converting = Box::pin(self.convert_source());
+        let outgrown = async {
+            loop {
+                tokio::time::sleep(SIZE_CHECK_INTERVAL).await;
+                let mut bytes = 0;
+                for path in [self.staged().0, self.shared.layout.part(&self.key)] {
+                    bytes = bytes.max(tokio::fs::metadata(path).await.map_or(0, |it| it.len()));
+                }
+                if let Err(no_room) = self.shared.catalogue.check_size(bytes) {
+                    return no_room;
+                }
+            }
+        };
+        let no_room = tokio::select! {
+            converted = &mut converting => return converted,
+            no_room = outgrown, if self.request.access.project().is_some() => no_room,
+        };
+        self.progress.abandoned().cancel();
+        let converted = converting.await;
+        self.blocking(|this| {
+            remote::forget_part(this);
+            Ok(())
+        })
+        .await?;
+        let source_url = self.source_url().to_owned();
+        converted.map_err(|_| PrepareError::CacheFull { source_url, no_room })
     }
 
     async fn convert_source(self: &Arc<Self>) -> Result<Converted, PrepareError> {
@@ -244,7 +276,9 @@ impl Preparation {
         // Its own upload gives way to it.
         let reserved_bytes = uploads.reserved_bytes(uploads::id_of(self.source_url()));
         if reserved_bytes > 0 {
-            catalogue.make_room(reserved_bytes + entry.stored_bytes()).map_err(refused)?;
+            catalogue
+                .make_room(reserved_bytes + entry.stored_bytes(), entry.project.as_deref())
+                .map_err(refused)?;
         }
         catalogue
             .insert(key, id, entry.clone(), &staged.pack, &staged.manifest_file)
@@ -302,6 +336,12 @@ impl Preparation {
                 .collect(),
             needs_pull_secret: self.request.has_own_login(),
             is_anonymous: self.request.is_anonymous,
+            project: self
+                .request
+                .access
+                .project()
+                .filter(|_| !self.progress.shared().is_cancelled())
+                .map(str::to_owned),
             boot: if self.request.is_verbatim {
                 None
             } else {

@@ -31,7 +31,10 @@ pub(super) async fn convert(
     let Preparation { shared, origins, .. } = &**preparation;
     loop {
         let limit_bytes = shared.config.max_image_bytes;
-        let download = Download::start(origins, url, limit_bytes, resume.take()).await?;
+        let abandoned = preparation.progress.abandoned();
+        let start = Download::start(origins, url, limit_bytes, resume.take());
+        let download = abandoned.run_until_cancelled(start).await.ok_or(PrepareError::Lost)??;
+        let download = download.until(abandoned.clone());
         let is_resumed = download.position_bytes() > 0;
         match convert_download(preparation, download).await {
             // What was stored may be damaged, as after a power failure, and even look like another format. It is forgotten now.
@@ -70,7 +73,7 @@ fn resumable(preparation: &Preparation) -> Option<(u64, String)> {
     (stored >= PROBE_BYTES as u64).then_some((stored, etag))
 }
 
-fn forget_part(preparation: &Preparation) {
+pub(super) fn forget_part(preparation: &Preparation) {
     let (layout, key) = (&preparation.shared.layout, &preparation.key);
     for path in [layout.etag(key), layout.part(key)] {
         if let Err(error) = durable::remove(&path) {

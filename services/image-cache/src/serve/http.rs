@@ -117,8 +117,10 @@ async fn body(
     let Reader { image: id, client } = reader;
     let served = shared.metrics.served(view.name());
     let share = shared.shares.of(client);
+    let reading = shared.catalogue.reading(id);
     let stream = healing_on_error(shared, id, pack.stream(view, range));
     let stream = paced(stream, share).inspect_ok(move |piece| {
+        let _until_sent = &reading;
         served.inc_by(piece.len() as u64);
     });
     let mut stream = Box::pin(stream);

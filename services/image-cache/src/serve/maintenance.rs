@@ -160,7 +160,7 @@ impl Maintenance {
         let entry = entry.ok_or_else(|| failed("the peer's entry is of a newer version"))?;
         shared
             .catalogue
-            .make_room(entry.stored_bytes())
+            .make_room(entry.stored_bytes(), entry.project.as_deref())
             .map_err(|error| error.of_source(&entry.name, &shared.config.data_dir))?;
         let space = Space::of(&shared.config.data_dir).map_or(0, Space::spare_bytes);
         if entry.stored_bytes() > space {

@@ -1,5 +1,8 @@
 //! A project's access to the cache's logins and space.
 
+use std::fs::File;
+use std::io::Read;
+
 use bessemer_image_cache::{CredentialsConfig, S3Config};
 use bessemer_proto::{message, v1};
 use bytes::Bytes;
@@ -95,4 +98,21 @@ async fn redirect_takes_the_login_only_to_a_granted_url() {
     let error = prepare_for_red(&cache, image.clone(), &source).await.unwrap_err();
     assert!(error.message().contains("401"), "{error}");
     prepare_for_red(&cache, image, origin.url()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn download_ends_once_it_outgrows_the_cache() {
+    let origin = Origin::start().await;
+    let mut content = vec![0; 32 << 20];
+    File::open("/dev/urandom").unwrap().read_exact(&mut content).unwrap();
+    let image = |source: String| spec(&source, &"0".repeat(64));
+    let stall_after = Some(content.len() - 1);
+    let served =
+        Served { content: content.into(), chunked: true, stall_after, ..Served::default() };
+    let directory = tempfile::tempdir().unwrap();
+    let cache = Cache::start_in(directory, |config| config.cache_limit_bytes = 1 << 20).await;
+    let error = prepare_for_red(&cache, image(origin.put("large", served)), "*").await.unwrap_err();
+    assert!(error.message().contains("cache_limit_bytes"), "{error}");
+    assert_eq!(origin.requests("large").len(), 1, "it ends before the stalled server is retried");
+    assert_eq!([cache.stored("staging"), cache.stored("downloads")].concat(), [""; 0]);
 }
