@@ -188,3 +188,11 @@ fn allocation_of_an_unused_node_ends_with_its_lease() {
     lease(&mut world, "red");
     assert_eq!(world.node().allocation, None);
 }
+
+#[test]
+fn project_keeps_at_most_100_failed_allocations() {
+    let mut world = World::new().upgraded();
+    (0..100).for_each(|number| assert!(!allocate(&mut world, number)));
+    let error = world.send(allocation_by_blue(100)).unwrap_err().to_string();
+    assert!(error.contains("100 failed allocations"), "{error}");
+}

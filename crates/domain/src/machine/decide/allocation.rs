@@ -8,7 +8,9 @@ use crate::model::allocation::{Allocation, AllocationOutcome, AllocationSpec};
 use crate::model::ids::{AllocationId, NodeId, NodeName};
 use crate::model::json::JsonMap;
 use crate::model::node::{Node, ProvisionState};
-use crate::model::{HAS_ALLOCATION, Invalid, Rejection};
+use crate::model::{FeatureLevel, HAS_ALLOCATION, Invalid, Rejection};
+
+const FAILED_PER_PROJECT_MAX: usize = 100;
 
 /// Allocates a matching node: the one with the allocation's name, else the one available longest.
 /// With `backfill`, allocates that node even if it is in use.
@@ -35,6 +37,7 @@ pub(super) fn create(
             (Subject::Node(node.id), Event::NodeAllocated { allocation: id }),
         ],
         None if own_nodes_only => {
+            check_failed_count(state, &spec.owner)?;
             // A count of the site's nodes would leak information about other projects.
             let reason = format!(
                 "no node fits: the project has no node of resource class `{}` with these traits \
@@ -45,6 +48,21 @@ pub(super) fn create(
         }
         None => vec![created(AllocationOutcome::Error(no_match_reason(state, spec)))],
     })
+}
+
+/// A project's other allocations are bounded by its nodes.
+fn check_failed_count(state: &State, project: &str) -> Result<(), Invalid> {
+    let is_failed = |it: &&Allocation| it.spec.owner == project && it.outcome.node().is_none();
+    if state.feature_level < FeatureLevel::ISOLATES_TENANTS
+        || state.allocations.values().filter(is_failed).count() < FAILED_PER_PROJECT_MAX
+    {
+        return Ok(());
+    }
+    let reason = format!(
+        "has no node that fits, and {FAILED_PER_PROJECT_MAX} failed allocations already; delete \
+         those first"
+    );
+    Err(Invalid::new("project", project, reason))
 }
 
 /// Updates the fields that do not affect the choice of node.
