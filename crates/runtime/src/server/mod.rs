@@ -20,6 +20,7 @@ use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tower::util::BoxCloneSyncService;
@@ -79,8 +80,22 @@ impl Protocol {
     pub const GRPC: Self = Self::Grpc { streams: None, frame_bytes: None };
 }
 
+/// Closes the connection of a gRPC call, with its other calls. Nothing else frees a response that
+/// the client does not read.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Disconnect(Arc<Notify>);
+
+impl Disconnect {
+    /// Closes the connection at once.
+    pub fn now(&self) {
+        self.0.notify_one();
+    }
+}
+
 /// Serves connections until `stop` is cancelled and the requests in progress have ended. Dropping the future closes all
-/// connections. Every request has the extensions [`Peer`] and [`ConnectInfo<Peer>`].
+/// connections. Every request has the extensions [`Peer`] and, by HTTP,
+/// [`ConnectInfo<Peer>`] or, by gRPC, [`Disconnect`].
 pub fn serve<S, B>(
     listener: Listener,
     protocol: Protocol,
@@ -131,9 +146,13 @@ impl Server {
         peer: Peer,
     ) {
         let activity = Activity::default();
+        let disconnect = Disconnect::default();
         let service = {
             let (server, activity) = (Arc::clone(&self), activity.clone());
-            hyper::service::service_fn(move |request| server.respond(request, &peer, &activity))
+            let disconnect = disconnect.clone();
+            hyper::service::service_fn(move |request| {
+                server.respond(request, &peer, &activity, &disconnect)
+            })
         };
         let stream = TokioIo::new(stream);
         match self.protocol {
@@ -156,7 +175,12 @@ impl Server {
                     .max_header_list_size(HEADER_BYTES_MAX);
                 let connection = pin!(builder.serve_connection(stream, service));
                 let idle = activity.idle(GRPC_HEADER_TIMEOUT, GRPC_IDLE_TIMEOUT);
-                self.drive(connection, http2::Connection::graceful_shutdown, idle, &activity).await;
+                let shut_down = http2::Connection::graceful_shutdown;
+                tokio::select! {
+                    biased;
+                    () = self.drive(connection, shut_down, idle, &activity) => {}
+                    () = disconnect.0.notified() => {}
+                }
             }
         }
     }
@@ -189,6 +213,7 @@ impl Server {
         request: Request<Incoming>,
         peer: &Peer,
         activity: &Activity,
+        disconnect: &Disconnect,
     ) -> impl Future<Output = Result<Response, Infallible>> + Send + use<> {
         let is_grpc = matches!(self.protocol, Protocol::Grpc { .. });
         let is_stream = is_grpc
@@ -205,7 +230,9 @@ impl Server {
             )
         };
         request.extensions_mut().insert(peer.clone());
-        if !is_grpc {
+        if is_grpc {
+            request.extensions_mut().insert(disconnect.clone());
+        } else {
             request.extensions_mut().insert(ConnectInfo(peer.clone()));
         }
         let (in_progress, response) = (activity.begin(), self.service.clone().oneshot(request));

@@ -1,6 +1,8 @@
 //! Serves RPCs whose messages are still encoded, so that tonic's server is compiled only once.
 
 use std::convert::Infallible;
+use std::future::ready;
+
 use std::sync::Arc;
 
 use axum::extract::Request as HttpRequest;
@@ -9,16 +11,20 @@ use bessemer_access::Who;
 use bessemer_proto::REPEAT_METADATA;
 use bessemer_runtime::codec::BytesCodec;
 use bessemer_runtime::trace::{self, Trace};
-use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt, TryFutureExt};
 use prost::bytes::Bytes;
+use prost_reflect::MessageDescriptor;
 use tonic::body::Body;
 use tonic::server::Grpc;
 use tonic::service::Routes;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 use tower::service_fn;
 
+use super::call::Call;
+use super::decoded_size::{self, Unacceptable};
+use super::quota::{Charge, Quotas};
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
 
@@ -27,63 +33,144 @@ pub(super) const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 pub(super) type Responses = BoxStream<'static, Result<Bytes, Status>>;
 
-type Call<In, Out> = fn(Arc<Api>, Requester, In) -> BoxFuture<'static, Result<Out, Status>>;
+type Reply<Out> = BoxFuture<'static, Result<Out, Status>>;
+
+type Function<In, Out> = fn(Arc<Api>, Requester, In) -> Reply<Out>;
+
+/// A request up to this size cannot take much memory, whatever it holds.
+const UNCHECKED_BYTES: usize = 256;
 
 #[derive(Clone, Copy)]
 pub(super) enum Handler {
-    Unary(Call<Bytes, Bytes>),
-    ServerStreaming(Call<Bytes, Responses>),
-    Duplex(Call<Streaming<Bytes>, Responses>),
+    Unary(Function<Bytes, Bytes>),
+    ServerStreaming(Function<Bytes, Responses>),
+    Duplex(Function<Streaming<Bytes>, Responses>),
 }
 
-#[derive(Clone, Copy)]
 pub(super) struct Method {
     pub(super) path: &'static str,
+    pub(super) request: MessageDescriptor,
     pub(super) request_bytes_max: usize,
     pub(super) handler: Handler,
 }
 
-pub(super) fn add_methods(routes: Routes, api: &Arc<Api>, methods: &[Method]) -> Routes {
+/// One method of one member.
+struct Route {
+    api: Arc<Api>,
+    method: Method,
+    quotas: Arc<Quotas>,
+}
+
+pub(super) fn add_methods(routes: Routes, api: &Arc<Api>, methods: Vec<Method>) -> Routes {
     let mut router = routes.into_axum_router();
-    for &method in methods {
-        let api = Arc::clone(api);
-        let service = service_fn(move |request| serve(Arc::clone(&api), method, request));
-        router = router.route_service(method.path, service);
+    let quotas = Arc::default();
+    for method in methods {
+        let path = method.path;
+        let route = Arc::new(Route { api: Arc::clone(api), method, quotas: Arc::clone(&quotas) });
+        router = router.route_service(path, service_fn(move |it| serve(Arc::clone(&route), it)));
     }
     router.into()
 }
 
-async fn serve(
-    api: Arc<Api>,
-    method: Method,
-    request: HttpRequest,
-) -> Result<HttpResponse<Body>, Infallible> {
+async fn serve(route: Arc<Route>, request: HttpRequest) -> Result<HttpResponse<Body>, Infallible> {
+    let call = match route.open(&request) {
+        Ok(call) => call,
+        Err(status) => return Ok(status.into_http()),
+    };
     let mut grpc = Grpc::new(BytesCodec::default())
-        .max_decoding_message_size(method.request_bytes_max)
+        .max_decoding_message_size(route.method.request_bytes_max)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    Ok(match method.handler {
-        Handler::Unary(call) => grpc.unary(service_fn(|it| invoke(call, &api, it)), request).await,
-        Handler::ServerStreaming(call) => {
-            grpc.server_streaming(service_fn(|it| invoke(call, &api, it)), request).await
+    let open = call.as_ref();
+    let response = match route.method.handler {
+        Handler::Unary(function) => {
+            let unary =
+                |request| respond_once(call.clone(), route.invoke_once(function, open, request));
+            grpc.unary(service_fn(unary), request).await
         }
-        Handler::Duplex(call) => {
-            grpc.streaming(service_fn(|it| invoke(call, &api, it)), request).await
+        Handler::ServerStreaming(function) => {
+            let streaming =
+                |request| respond(call.clone(), route.invoke_once(function, open, request));
+            grpc.server_streaming(service_fn(streaming), request).await
         }
+        Handler::Duplex(function) => {
+            let duplex = |request| respond(call.clone(), route.invoke(function, request));
+            grpc.streaming(service_fn(duplex), request).await
+        }
+    };
+    Ok(match call {
+        Some(call) => response.map(|body| call.sending(body)),
+        None => response,
     })
 }
 
-/// Calls a handler with a request that has passed the guard.
-fn invoke<In, Out>(
-    call: Call<In, Out>,
-    api: &Arc<Api>,
-    request: Request<In>,
-) -> impl Future<Output = Result<Response<Out>, Status>> + use<In, Out> {
-    let (metadata, mut extensions, message) = request.into_parts();
-    let retry_delay = metadata
-        .get(REPEAT_METADATA)
-        .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-    let span = metadata.get(trace::HEADER).and_then(|it| Trace::from_header(it.to_str().ok()?));
-    let who = extensions.remove().unwrap_or(Who::Nobody);
-    let requester = Requester { retry_delay, span, ..Requester::new(who) };
-    call(Arc::clone(api), requester, message).map_ok(Response::new)
+fn respond_once(call: Option<Arc<Call>>, message: Reply<Bytes>) -> Reply<Response<Bytes>> {
+    Box::pin(async move {
+        let message = message.await?;
+        Ok(Response::new(match call {
+            Some(call) => call.charge_response(message)?,
+            None => message,
+        }))
+    })
+}
+
+fn respond(call: Option<Arc<Call>>, responses: Reply<Responses>) -> Reply<Response<Responses>> {
+    Box::pin(responses.map_ok(|responses| match call {
+        Some(call) => Response::new(limited(call, responses)),
+        None => Response::new(responses),
+    }))
+}
+
+fn limited(call: Arc<Call>, responses: Responses) -> Responses {
+    responses.map(move |it| call.charge_response(it?)).boxed()
+}
+
+impl Route {
+    /// `None` for a caller that is no authenticated user.
+    fn open(&self, request: &HttpRequest) -> Result<Option<Arc<Call>>, Status> {
+        let Some(Who::Known(user)) = request.extensions().get() else { return Ok(None) };
+        if !user.role.is_of_a_person() {
+            return Ok(None);
+        }
+        let is_stream = !matches!(self.method.handler, Handler::Unary(_));
+        let disconnect = request.extensions().get().cloned().unwrap_or_default();
+        let call = Call::open(self.quotas.of(user), is_stream, disconnect)?;
+        Ok(Some(call))
+    }
+
+    /// [`Self::invoke`] for a request of one message, whose decoded size is checked first.
+    fn invoke_once<Out: Send + 'static>(
+        &self,
+        function: Function<Bytes, Out>,
+        call: Option<&Arc<Call>>,
+        request: Request<Bytes>,
+    ) -> Reply<Out> {
+        match self.admit(call, request.get_ref()) {
+            Ok(charge) => Box::pin(self.invoke(function, request).inspect(move |_| drop(charge))),
+            Err(status) => Box::pin(ready(Err(status))),
+        }
+    }
+
+    fn admit(&self, call: Option<&Arc<Call>>, message: &[u8]) -> Result<Option<Charge>, Status> {
+        let mut bytes = 0;
+        if message.len() > UNCHECKED_BYTES {
+            bytes = decoded_size::estimate(&self.method.request, message).map_err(|error| {
+                let is_too_large = matches!(error, Unacceptable::TooLarge(_));
+                let code = if is_too_large { Code::InvalidArgument } else { Code::Internal };
+                Status::new(code, error.to_string())
+            })?;
+        }
+        call.map(|call| call.charge_request(bytes)).transpose()
+    }
+
+    /// Calls a handler with a request that has passed the guard.
+    fn invoke<In, Out>(&self, function: Function<In, Out>, request: Request<In>) -> Reply<Out> {
+        let (metadata, mut extensions, message) = request.into_parts();
+        let retry_delay = metadata
+            .get(REPEAT_METADATA)
+            .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        let span = metadata.get(trace::HEADER).and_then(|it| Trace::from_header(it.to_str().ok()?));
+        let who = extensions.remove().unwrap_or(Who::Nobody);
+        let requester = Requester { retry_delay, span, ..Requester::new(who) };
+        function(Arc::clone(&self.api), requester, message)
+    }
 }

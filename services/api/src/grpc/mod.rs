@@ -1,6 +1,9 @@
 //! The gRPC front end. Every method calls the operation of the same name; the list comes from the `.proto` files.
 
+mod call;
+mod decoded_size;
 mod dispatch;
+mod quota;
 
 use std::future::ready;
 use std::sync::Arc;
@@ -17,10 +20,13 @@ use tonic::service::Routes;
 use self::dispatch::{Handler, MESSAGE_BYTES_MAX, Method, Responses};
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
-use crate::operations::redaction::Clearance;
+use crate::operations::redaction::{Clearance, MESSAGES};
 
 /// Largest lookup request, which needs no authentication.
 const LOOKUP_BYTES_MAX: usize = 64 * 1024;
+
+/// Errors travel as metadata, of which clients accept little.
+const ERROR_BYTES_MAX: usize = 16 * 1024;
 
 /// gRPC prescribes `INTERNAL` for a message that cannot be parsed.
 fn incoming<M: Message + Default>(message: Bytes) -> Result<M, Status> {
@@ -36,10 +42,24 @@ fn outgoing<M: Name + Default>(
     Ok(clearance.message(message)?.encode_to_vec().into())
 }
 
-/// A redacted error loses its details, because they repeat the message.
+/// A redacted or shortened error loses its details, because they repeat the message.
 fn outgoing_error(clearance: Clearance, status: Status) -> Status {
     let code = status.code();
-    clearance.error(status.message()).map_or(status, |message| Status::new(code, message))
+    let status = clearance.error(status.message()).map_or(status, |it| Status::new(code, it));
+    if status.message().len().max(status.details().len()) > ERROR_BYTES_MAX {
+        return Status::new(code, shortened(status.message()));
+    }
+    status
+}
+
+/// An error can quote a value of any size. Its field comes first and its reason last.
+fn shortened(message: &str) -> String {
+    const KEPT_BYTES: usize = 500;
+    if message.len() <= 2 * KEPT_BYTES {
+        return message.to_owned();
+    }
+    let head = &message[..message.floor_char_boundary(KEPT_BYTES)];
+    format!("{head}…{}", &message[message.ceil_char_boundary(message.len() - KEPT_BYTES)..])
 }
 
 fn outgoing_stream<M: Name + Default + 'static, E: Into<Status>>(
@@ -88,7 +108,12 @@ bessemer_proto::member_api!(methods);
 fn method(service: &str, path: &'static str, handler: Handler) -> Method {
     let request_bytes_max =
         if service == LOOKUP_SERVICE { LOOKUP_BYTES_MAX } else { MESSAGE_BYTES_MAX };
-    Method { path, request_bytes_max, handler }
+    let request = MESSAGES
+        .get_service_by_name(service)
+        .and_then(|it| it.methods().find(|it| path.rsplit('/').next() == Some(it.name())))
+        .expect("the methods are generated from the descriptors")
+        .input();
+    Method { path, request, request_bytes_max, handler }
 }
 
 pub(crate) fn routes(api: Arc<Api>, raft: RaftServiceServer) -> Routes {
@@ -98,5 +123,5 @@ pub(crate) fn routes(api: Arc<Api>, raft: RaftServiceServer) -> Routes {
         .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
         .build_v1()
         .expect("the descriptors were encoded by our own build");
-    dispatch::add_methods(Routes::new(raft).add_service(reflection), &api, &methods())
+    dispatch::add_methods(Routes::new(raft).add_service(reflection), &api, methods())
 }

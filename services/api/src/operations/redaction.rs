@@ -19,7 +19,7 @@ use serde_json::json;
 /// The fields of a config drive that hold its files.
 const FILE_FIELDS: [&str; 2] = ["user_data", "content"];
 
-static MESSAGES: LazyLock<DescriptorPool> = LazyLock::new(|| {
+pub(crate) static MESSAGES: LazyLock<DescriptorPool> = LazyLock::new(|| {
     DescriptorPool::decode(FILE_DESCRIPTOR_SET)
         .expect("the descriptors were encoded by our own build")
 });

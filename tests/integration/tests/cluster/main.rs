@@ -48,6 +48,7 @@ mod redfish_site;
 mod refusal;
 mod registry;
 mod relay;
+mod request_limits;
 mod restart;
 mod rollout;
 mod safety;

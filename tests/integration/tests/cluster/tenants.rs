@@ -12,18 +12,18 @@ use crate::access::alone;
 use crate::images::{LARGE_DISK_BYTES, deployment};
 use crate::redfish_site::said;
 
-async fn start() -> Cluster {
+pub(crate) async fn start() -> Cluster {
     let cluster = Cluster::start(&Options { conductors: 1, ..alone() }).await.unwrap();
     cluster.available_node("n", LARGE_DISK_BYTES).await.unwrap();
     cluster
 }
 
-fn admin(cluster: &Cluster, line: &str) {
+pub(crate) fn admin(cluster: &Cluster, line: &str) {
     let output = cluster.bessemer(&[1], &line.split(' ').collect::<Vec<_>>()).unwrap();
     assert!(output.status.success(), "{line}: {}", said(&output));
 }
 
-fn project(cluster: &Cluster, name: &str) -> Client {
+pub(crate) fn project(cluster: &Cluster, name: &str) -> Client {
     let config = cluster.pki.as_ref().unwrap().issue("operator", name, &["--project", name]);
     Client::over(&config.unwrap().client(None).unwrap(), cluster.api_urls()).unwrap()
 }
