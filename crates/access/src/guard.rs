@@ -51,6 +51,32 @@ impl Who {
     }
 }
 
+/// The token with which a request was authenticated. An identity provider's does not count, because
+/// only its provider can revoke it.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct SiteToken(String);
+
+impl SiteToken {
+    /// `None` for an identity provider's token.
+    #[must_use]
+    pub fn new(token: &str) -> Option<Self> {
+        (!Provider::could_be(token)).then(|| Self(token.to_owned()))
+    }
+
+    /// The token's SHA-256, in hexadecimal.
+    #[must_use]
+    pub fn hash(&self) -> String {
+        token_hash(&self.0)
+    }
+}
+
+impl std::fmt::Debug for SiteToken {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SiteToken(…)")
+    }
+}
+
 /// Finds out who calls, what they may do, and how much. Clones are alike.
 #[derive(Debug, Clone)]
 pub struct Guard {
@@ -208,6 +234,11 @@ impl Guard {
             _ => Err("the token is not in this service's token_file or the ledger, or has expired"
                 .to_owned()),
         }
+    }
+
+    /// Whether a token that was accepted has since been revoked, removed from its file, or expired.
+    pub async fn has_ended(&self, token: &SiteToken) -> bool {
+        self.asks && self.holder(&token.0).await.is_err()
     }
 
     /// Counts a sign-in that has failed, or one that may, before a password is looked at.

@@ -13,7 +13,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-use crate::{Guard, Refusal, Who, table};
+use crate::{Guard, Refusal, SiteToken, Who, table};
 
 /// Name of the metadata by which callers name themselves where nobody asks who they are.
 const ACTOR_METADATA: &str = "x-bessemer-actor";
@@ -76,6 +76,9 @@ where
             match admitted(&guard, &parts).await {
                 Ok(who) => {
                     let reports_version = who != Who::Nobody && parts.uri.path() == HEALTH_CHECK;
+                    if let Some(token) = token.and_then(SiteToken::new) {
+                        parts.extensions.insert(token);
+                    }
                     parts.extensions.insert(who);
                     let mut response = inner.call(Request::from_parts(parts, body)).await?;
                     if reports_version {

@@ -18,7 +18,7 @@ mod site;
 pub mod table;
 mod token;
 
-pub use guard::{Guard, Who};
+pub use guard::{Guard, SiteToken, Who};
 pub use identity::{Identity, InvalidIdentity, Role};
 pub use layer::GuardLayer;
 pub use limit::{RateLimit, RateLimits};

@@ -6,8 +6,11 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::Body;
+use axum::http::header::CONTENT_TYPE;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
+use bessemer_access::{Guard, SiteToken};
 use futures::future::BoxFuture;
 use futures::stream::{once, unfold};
 use futures::{Stream, StreamExt};
@@ -65,4 +68,17 @@ pub(super) fn answer(
     }
     let events = events.take_until(stopped).map(Ok::<_, Infallible>);
     Sse::new(events.boxed()).keep_alive(KeepAlive::default()).into_response()
+}
+
+/// Ends a stream of events when its token does. Any other response stays as it is.
+pub(super) fn until_revoked(response: Response, guard: Guard, token: SiteToken) -> Response {
+    if response.headers().get(CONTENT_TYPE).is_none_or(|it| it != "text/event-stream") {
+        return response;
+    }
+    let revoked = async move {
+        while !guard.has_ended(&token).await {
+            sleep(Duration::from_secs(1)).await;
+        }
+    };
+    response.map(|body| Body::from_stream(body.into_data_stream().take_until(revoked)))
 }

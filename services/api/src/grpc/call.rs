@@ -1,15 +1,17 @@
 //! A user's open call. It is charged to the user's quota until its last byte is sent, and is ended
-//! if the client stops reading .
+//! if the client stops reading or its token is revoked.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bessemer_access::{Guard, SiteToken};
 use bessemer_runtime::server::Disconnect;
 use http_body::{Body as HttpBody, Frame};
 use prost::bytes::Bytes;
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
 
@@ -24,12 +26,16 @@ const WATCHED_BYTES: usize = 16 << 10;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The time in which the client of a revoked token can read the end of its stream.
+const REVOKED_GRACE: Duration = Duration::from_secs(5);
+
 pub(super) struct Call {
     quota: Arc<Quota>,
     _open: (Charge, Option<Charge>),
     disconnect: Disconnect,
     unsent: Mutex<Unsent>,
     watchdog: Once,
+    revoked: CancellationToken,
 }
 
 struct Unsent {
@@ -57,6 +63,7 @@ impl Call {
             disconnect,
             unsent: Mutex::new(unsent),
             watchdog: Once::new(),
+            revoked: CancellationToken::new(),
         });
         if is_stream {
             call.watch();
@@ -83,6 +90,25 @@ impl Call {
             self.watch();
         }
         Ok(message)
+    }
+
+    /// Cancelled once the call's token has ended.
+    pub(super) const fn revoked(&self) -> &CancellationToken {
+        &self.revoked
+    }
+
+    /// Ends the call when its token does.
+    pub(super) fn end_with(self: &Arc<Self>, guard: Guard, token: SiteToken) {
+        let call = Arc::downgrade(self);
+        tokio::spawn(async move {
+            sleep(CHECK_INTERVAL).await;
+            while call.strong_count() > 0 && !guard.has_ended(&token).await {
+                sleep(CHECK_INTERVAL).await;
+            }
+            call.upgrade().inspect(|call| call.revoked.cancel());
+            sleep(REVOKED_GRACE).await;
+            call.upgrade().inspect(|call| call.disconnect.now());
+        });
     }
 
     fn unsent(&self) -> MutexGuard<'_, Unsent> {

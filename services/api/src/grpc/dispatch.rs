@@ -2,20 +2,21 @@
 
 use std::convert::Infallible;
 use std::future::ready;
-
+use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::extract::Request as HttpRequest;
 use axum::http::Response as HttpResponse;
-use bessemer_access::Who;
+use bessemer_access::{SiteToken, Who};
 use bessemer_proto::REPEAT_METADATA;
 use bessemer_runtime::codec::BytesCodec;
 use bessemer_runtime::trace::{self, Trace};
-use futures::future::BoxFuture;
-use futures::stream::BoxStream;
+use futures::future::{BoxFuture, lazy};
+use futures::stream::{BoxStream, TakeUntil, once};
 use futures::{FutureExt, StreamExt, TryFutureExt};
 use prost::bytes::Bytes;
 use prost_reflect::MessageDescriptor;
+use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::body::Body;
 use tonic::server::Grpc;
 use tonic::service::Routes;
@@ -33,6 +34,9 @@ pub(super) const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 pub(super) type Responses = BoxStream<'static, Result<Bytes, Status>>;
 
+/// The requests of a call, until it is ended.
+type Requests = TakeUntil<Streaming<Bytes>, Pin<Box<WaitForCancellationFutureOwned>>>;
+
 type Reply<Out> = BoxFuture<'static, Result<Out, Status>>;
 
 type Function<In, Out> = fn(Arc<Api>, Requester, In) -> Reply<Out>;
@@ -44,7 +48,7 @@ const UNCHECKED_BYTES: usize = 256;
 pub(super) enum Handler {
     Unary(Function<Bytes, Bytes>),
     ServerStreaming(Function<Bytes, Responses>),
-    Duplex(Function<Streaming<Bytes>, Responses>),
+    Duplex(Function<Requests, Responses>),
 }
 
 pub(super) struct Method {
@@ -93,7 +97,11 @@ async fn serve(route: Arc<Route>, request: HttpRequest) -> Result<HttpResponse<B
             grpc.server_streaming(service_fn(streaming), request).await
         }
         Handler::Duplex(function) => {
-            let duplex = |request| respond(call.clone(), route.invoke(function, request));
+            let duplex = |request: Request<Streaming<Bytes>>| {
+                let revoked = open.map(|call| call.revoked().clone()).unwrap_or_default();
+                let requests = request.map(|it| it.take_until(Box::pin(revoked.cancelled_owned())));
+                respond(call.clone(), route.invoke(function, requests))
+            };
             grpc.streaming(service_fn(duplex), request).await
         }
     };
@@ -121,7 +129,14 @@ fn respond(call: Option<Arc<Call>>, responses: Reply<Responses>) -> Reply<Respon
 }
 
 fn limited(call: Arc<Call>, responses: Responses) -> Responses {
-    responses.map(move |it| call.charge_response(it?)).boxed()
+    let revoked = call.revoked().clone();
+    let responses = responses.map(move |it| call.charge_response(it?));
+    let responses = responses.take_until(revoked.clone().cancelled_owned());
+    let refusal = once(lazy(move |_| {
+        let message = "the token has been revoked, or has expired";
+        revoked.is_cancelled().then(|| Err(Status::unauthenticated(message)))
+    }));
+    responses.chain(refusal.filter_map(ready)).boxed()
 }
 
 impl Route {
@@ -134,6 +149,9 @@ impl Route {
         let is_stream = !matches!(self.method.handler, Handler::Unary(_));
         let disconnect = request.extensions().get().cloned().unwrap_or_default();
         let call = Call::open(self.quotas.of(user), is_stream, disconnect)?;
+        if let Some(token) = request.extensions().get().filter(|_| is_stream) {
+            call.end_with(self.api.guard.clone(), SiteToken::clone(token));
+        }
         Ok(Some(call))
     }
 

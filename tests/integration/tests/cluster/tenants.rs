@@ -2,13 +2,16 @@
 
 use bessemer_client::Client;
 use bessemer_proto::v1::node_order::Action;
+use bessemer_proto::v1::node_watch_service_client::NodeWatchServiceClient;
 use bessemer_proto::v1::{
     AllocationSpec, CreateAllocationRequest, DeployNodeRequest, DeploymentSpec, NodeOrder,
-    OpenConsole, UpdateNodeRequest,
+    OpenConsole, UpdateNodeRequest, WatchNodesRequest,
 };
 use bessemer_testkit::{Cluster, Options, Process, verb};
+use futures::TryStreamExt;
+use futures::future::ok;
 
-use crate::access::alone;
+use crate::access::{alone, nobody};
 use crate::images::{LARGE_DISK_BYTES, deployment};
 use crate::redfish_site::said;
 
@@ -159,4 +162,31 @@ async fn upload_serves_a_project_only_with_a_grant() {
     admin(&cluster, &format!("cluster settings projects.sources=red:{upload}"));
     red.deploy_node(request).await.unwrap();
     cluster.until_state("n", "active").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revocation_ends_the_tokens_console_and_streams() {
+    let cluster = start().await;
+    admin(&cluster, "node set n --lessee red");
+    let issue = ["token", "issue", "anna", "--role", "operator", "--project", "red"];
+    let token = String::from_utf8(cluster.bessemer(&[1], &issue).unwrap().stdout).unwrap();
+    let client = Client::over(&nobody(&cluster), cluster.api_urls()).unwrap();
+    let client = client.with_token(token.trim()).unwrap();
+    let open = OpenConsole { node: "n".into(), ..OpenConsole::default() };
+    let mut console = client.open_console(open).await.unwrap();
+    let transport = nobody(&cluster);
+    let channel = transport.connect(&transport.endpoint(&cluster.api_urls()[0]).unwrap()).await;
+    let mut request = tonic::Request::new(WatchNodesRequest::default());
+    request
+        .metadata_mut()
+        .insert("authorization", format!("Bearer {}", token.trim()).parse().unwrap());
+    let nodes = NodeWatchServiceClient::new(channel.unwrap()).watch_nodes(request).await.unwrap();
+
+    admin(&cluster, "token revoke anna");
+    for end in [
+        (&mut console.responses).try_for_each(|_| ok(())).await,
+        nodes.into_inner().try_for_each(|_| ok(())).await,
+    ] {
+        assert_eq!(end.unwrap_err().code(), tonic::Code::Unauthenticated);
+    }
 }

@@ -12,12 +12,13 @@ use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use bessemer_access::oidc::Provider;
-use bessemer_access::{Refusal, Who, table};
+use bessemer_access::{Refusal, SiteToken, Who, table};
 use bessemer_runtime::tls::Peer;
 use bessemer_wire::Failure;
 use maud::html;
 use serde::Deserialize;
 
+use super::live;
 use super::problem::Problem;
 use super::{Dashboard, Shared, layout};
 
@@ -51,8 +52,13 @@ pub(super) async fn admit(
     }
     match found(&dashboard, &peer, &parts).await {
         Ok(who) => {
+            let token = token.and_then(SiteToken::new);
             parts.extensions.insert(who);
-            next.run(Request::from_parts(parts, body)).await
+            let response = next.run(Request::from_parts(parts, body)).await;
+            match token {
+                Some(token) => live::until_revoked(response, dashboard.api.guard.clone(), token),
+                None => response,
+            }
         }
         Err(Refusal::Unauthenticated { .. }) if is_page => provider::renewal(&dashboard, &parts)
             .unwrap_or_else(|| Redirect::to("/sign-in"))
