@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use crate::arguments::duration;
 use crate::failure::Failure;
+use crate::files::join_token::JoinToken;
 use crate::output::{Column, Format, View, print, quantity};
 use crate::session::Session;
 
@@ -48,10 +49,15 @@ pub(crate) enum TokenCommand {
     /// line for `token_file`.
     Issue(Issue),
     /// List tokens, including those in the members' token files.
-    List,
+    List {
+        /// List the tokens with which a host can join, by the name of their issuer.
+        #[arg(long)]
+        join: bool,
+    },
     /// Revoke tokens on all members.
     Revoke {
-        /// A holder's name, for all their tokens; or an id from `token list`.
+        /// A holder's name, for all their tokens and the join tokens issued with those; or an id
+        /// from `token list` or `token list --join`.
         token: String,
     },
 }
@@ -80,14 +86,26 @@ impl TokenCommand {
         session: Result<Session, Failure>,
         format: Format,
     ) -> Result<(), Failure> {
-        let response = match self {
+        let tokens = match self {
             Self::Issue(issue) => return issue.run(session, format).await,
-            Self::List => session?.client.list_tokens(v1::ListTokensRequest::default()).await?,
+            Self::List { join } => {
+                let all = session?.client.list_tokens(v1::ListTokensRequest::default()).await?;
+                let open = all.join_tokens.iter().filter(|it| it.state == "valid").count();
+                if open > 0 && !join && !format.is_data() {
+                    eprintln!(
+                        "note: valid join tokens: {open}; `bessemer token list --join` shows them"
+                    );
+                }
+                if join { all.join_tokens } else { all.tokens }
+            }
             Self::Revoke { token } => {
-                session?.client.revoke_token(message!(v1::RevokeTokenRequest { token })).await?
+                let token = token.parse::<JoinToken>().map_or(token, |it| token_hash(&it.secret));
+                let request = message!(v1::RevokeTokenRequest { token });
+                let revoked = session?.client.revoke_token(request).await?;
+                [revoked.tokens, revoked.join_tokens].concat()
             }
         };
-        format.list(&response.tokens, &TOKENS)
+        format.list(&tokens, &TOKENS)
     }
 }
 

@@ -4,6 +4,7 @@ use crate::machine::{CommandBody, ProvisionVerb};
 use crate::model::node::{FieldChange, HardwareType, RequestedStep, Step, StepReport, StepResult};
 use crate::model::observation::Observation;
 use crate::model::port::PortChange;
+use crate::model::site::SiteCommand;
 use crate::model::{FeatureLevel, Invalid};
 
 /// The level at which all members give a hardware type the same boot interfaces.
@@ -122,6 +123,9 @@ impl CommandBody {
                     FeatureLevel::BINDS_ORDERS
                 };
                 return own.max(order.decision_level());
+            }
+            Self::ChangeSite { changes } if changes.iter().any(SiteCommand::needs_level_7) => {
+                return FeatureLevel::ISOLATES_TENANTS;
             }
             Self::ChangeSite { .. }
             | Self::RecordImageDigest { .. }

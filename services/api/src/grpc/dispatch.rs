@@ -188,7 +188,8 @@ impl Route {
             .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
         let span = metadata.get(trace::HEADER).and_then(|it| Trace::from_header(it.to_str().ok()?));
         let who = extensions.remove().unwrap_or(Who::Nobody);
-        let requester = Requester { retry_delay, span, ..Requester::new(who) };
+        let requester =
+            Requester { retry_delay, span, token: extensions.remove(), ..Requester::new(who) };
         function(Arc::clone(&self.api), requester, message)
     }
 }

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::time::Duration;
 
-use bessemer_access::Who;
+use bessemer_access::{SiteToken, Who};
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::{Command, CommandBody, Invalid, Timestamp};
 use bessemer_proto::v1::node_order::Action;
@@ -60,6 +60,8 @@ impl Caller {
 #[derive(Debug, Clone)]
 pub(crate) struct Requester {
     pub(crate) who: Who,
+    /// The token of a gRPC call.
+    pub(crate) token: Option<SiteToken>,
     /// For a retry, the milliseconds since the first attempt, as the client wrote them.
     pub(crate) retry_delay: Option<String>,
     /// The command id is derived from the request's content, so no fingerprint is needed. The message may then differ between
@@ -74,7 +76,14 @@ pub(crate) struct Requester {
 
 impl Requester {
     pub(crate) const fn new(who: Who) -> Self {
-        Self { who, retry_delay: None, has_derived_id: false, expects_ironic: false, span: None }
+        Self {
+            who,
+            token: None,
+            retry_delay: None,
+            has_derived_id: false,
+            expects_ironic: false,
+            span: None,
+        }
     }
 
     /// Takes the command id out of a mutation. `operation` is part of the stored fingerprint, and must never change.

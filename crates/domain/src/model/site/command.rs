@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Credential, Grant, HostState, Phase, Service, Site};
+use super::{Credential, Grant, HostState, Issuer, Phase, Service, Site};
 use crate::model::{Rejection, Timestamp};
 
 /// A change of the site. `members` are the ids of the Raft members, which the state does not hold.
@@ -26,6 +26,10 @@ pub enum SiteCommand {
     ReportTokens { member: u64, tokens: BTreeMap<String, Grant>, members: BTreeSet<u64> },
     /// Adds a token with which one host can join.
     IssueJoinToken { sha256: String, expires_at: Timestamp },
+    /// From feature level 7, adds a join token and records its issuer.
+    IssueJoinTokenAs { sha256: String, expires_at: Timestamp, issuer: Issuer },
+    /// From feature level 7, removes a join token.
+    RevokeJoinToken { sha256: String },
     /// Assigns an id to a new host. Without a token, the caller has authenticated the host.
     AddHost { address: IpAddr, token_sha256: Option<String>, members: BTreeSet<u64> },
     /// Reports a host that has its id, and the services that it can run.
@@ -48,6 +52,12 @@ pub enum SiteCommand {
     EvictImage { image: String, missed: BTreeSet<String> },
     /// Reports that a cache no longer has to evict an image.
     FinishEviction { image: String, cache: String },
+}
+
+impl SiteCommand {
+    pub(crate) const fn needs_level_7(&self) -> bool {
+        matches!(self, Self::IssueJoinTokenAs { .. } | Self::RevokeJoinToken { .. })
+    }
 }
 
 impl Site {
@@ -74,8 +84,12 @@ impl Site {
                 self.adopt_tokens(member, tokens, &members);
             }
             SiteCommand::IssueJoinToken { sha256, expires_at } => {
-                self.issue_join_token(sha256, expires_at, now);
+                self.issue_join_token(sha256, expires_at, None, now);
             }
+            SiteCommand::IssueJoinTokenAs { sha256, expires_at, issuer } => {
+                self.issue_join_token(sha256, expires_at, Some(issuer), now);
+            }
+            SiteCommand::RevokeJoinToken { sha256 } => drop(self.join_tokens.remove(&sha256)),
             SiteCommand::AddHost { address, token_sha256, members } => {
                 self.add_host(address, token_sha256.as_deref(), &members, now)?;
             }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-use super::Site;
+use super::{Site, Token};
 use crate::model::{Invalid, Rejection, Timestamp};
 
 /// The number of hosts that run each optional service.
@@ -77,6 +77,21 @@ pub struct JoinToken {
     pub expires_at: Timestamp,
     /// The host that has used it, and may retry with it until it starts.
     pub used_by: Option<u64>,
+    /// From feature level 7, the admin who has issued it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<Issuer>,
+}
+
+/// The admin who has issued a join token.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Issuer {
+    /// The admin's name.
+    pub name: String,
+    /// The SHA-256 of the access token that the admin has used. The join token ends with that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token_sha256: Option<String>,
 }
 
 /// A credential that all hosts have.
@@ -245,10 +260,19 @@ impl Site {
         &mut self,
         sha256: String,
         expires_at: Timestamp,
+        issuer: Option<Issuer>,
         now: Timestamp,
     ) {
         self.join_tokens.retain(|_, token| token.expires_at > now);
-        self.join_tokens.entry(sha256).or_insert(JoinToken { expires_at, used_by: None });
+        self.join_tokens.entry(sha256).or_insert(JoinToken { expires_at, used_by: None, issuer });
+    }
+
+    /// Whether the access token with which a join token was issued has ended.
+    #[must_use]
+    pub fn has_lost_issuer(&self, token: &JoinToken, now: Timestamp) -> bool {
+        let is_valid = |it: &Token| !it.is_revoked && it.grant.expires_at.is_none_or(|at| at > now);
+        let hash = token.issuer.as_ref().and_then(|issuer| issuer.token_sha256.as_ref());
+        hash.is_some_and(|hash| !self.tokens.get(hash).is_some_and(is_valid))
     }
 
     pub(super) fn add_host(
@@ -270,6 +294,9 @@ impl Site {
                     format!("{reason}; `bessemer host join-token` makes a new one"),
                 )
             };
+            if self.join_tokens.get(sha256).is_some_and(|it| self.has_lost_issuer(it, now)) {
+                return Err(refuse("has ended with the token of the admin who issued it"));
+            }
             let token = self.join_tokens.get_mut(sha256).filter(|token| token.expires_at > now);
             let token = token.ok_or_else(|| refuse("is unknown or has expired"))?;
             if token.used_by.replace(id).is_some_and(|other| other != id) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::Site;
+use super::{JoinToken, Site};
 use crate::model::{Invalid, Rejection, Timestamp};
 
 /// The shortest prefix of a hash that selects a token.
@@ -63,6 +63,13 @@ impl Site {
             token.grant.name == reference
                 || (!is_name && reference.len() >= ID_DIGITS_MIN && sha256.starts_with(reference))
         })
+    }
+
+    /// The join token whose hash begins with `reference`.
+    #[must_use]
+    pub fn find_join_token(&self, reference: &str) -> Option<(&String, &JoinToken)> {
+        let mut tokens = self.join_tokens.iter().filter(|_| reference.len() >= ID_DIGITS_MIN);
+        tokens.find(|(sha256, _)| sha256.starts_with(reference))
     }
 
     pub(super) fn revoke_token(&mut self, reference: &str) -> Result<(), Rejection> {

@@ -3,10 +3,10 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use bessemer_access::token_hash;
+use bessemer_access::{SiteToken, token_hash};
 use bessemer_domain::model::ids::ConductorId;
-use bessemer_domain::model::site::{Host, HostState, Service, Site, SiteCommand, ports};
-use bessemer_domain::{CommandBody, Invalid, Rejection};
+use bessemer_domain::model::site::{Host, HostState, Issuer, Service, Site, SiteCommand, ports};
+use bessemer_domain::{CommandBody, FeatureLevel, Invalid, Rejection, State};
 use bessemer_proto::{message, v1};
 use bessemer_wire::Failure;
 use futures::future::join_all;
@@ -67,11 +67,15 @@ impl Api {
             site.running_hosts().map(|(_, it)| it.address.to_string()).collect();
         let authority =
             self.transport.authority().filter(|_| !addresses.is_empty()).ok_or_else(no_hosts)?;
-        self.change_site(
-            caller,
-            SiteCommand::IssueJoinToken { sha256, expires_at: now() + validity },
-        )
-        .await?;
+        let expires_at = now() + validity;
+        let change = if self.ledger.look(State::feature_level) < FeatureLevel::ISOLATES_TENANTS {
+            SiteCommand::IssueJoinToken { sha256, expires_at }
+        } else {
+            let token_sha256 = requester.token.as_ref().map(SiteToken::hash);
+            let issuer = message!(Issuer { name: requester.who.actor(), token_sha256 });
+            SiteCommand::IssueJoinTokenAs { sha256, expires_at, issuer }
+        };
+        self.change_site(caller, change).await?;
         Ok(message!(v1::IssueJoinTokenResponse {
             authority_sha256: authority.to_string(),
             addresses

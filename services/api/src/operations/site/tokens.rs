@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bessemer_access::{Identity, InvalidIdentity, RuleSource, SiteRules, TokenEntry};
-use bessemer_domain::model::site::{Grant, Site, SiteCommand, Token};
+use bessemer_domain::model::site::{Grant, JoinToken, Site, SiteCommand, Token};
 use bessemer_domain::{Invalid, Timestamp};
 use bessemer_proto::{message, v1};
 use bessemer_wire::{Failure, time};
@@ -53,7 +53,10 @@ impl Api {
         _requester: &Requester,
         _request: v1::ListTokensRequest,
     ) -> Result<v1::AccessTokens, Failure> {
-        Ok(list(&self.latest_site().await?.tokens))
+        let site = self.latest_site().await?;
+        let mut tokens = list(&site.tokens);
+        tokens.join_tokens.extend(site.join_tokens.iter().map(|it| join_to_proto(&site, it)));
+        Ok(tokens)
     }
 
     pub(crate) async fn revoke_token(
@@ -69,7 +72,18 @@ impl Api {
             request.token = hash;
         }
         if site.find_tokens(&request.token).next().is_none() {
-            let shown = if request.token.contains("bsm_") { "bsm_…" } else { &request.token };
+            if let Some(found) = site.find_join_token(&request.token) {
+                self.change_site(caller, SiteCommand::RevokeJoinToken { sha256: found.0.clone() })
+                    .await?;
+                let mut token = join_to_proto(&site, found);
+                "revoked".clone_into(&mut token.state);
+                return Ok(message!(v1::AccessTokens { join_tokens: vec![token] }));
+            }
+            let shown = if ["bsm_", "bsmjoin"].iter().any(|it| request.token.contains(it)) {
+                "bsm_…"
+            } else {
+                &request.token
+            };
             return Err(Failure::not_found("token", shown));
         }
         self.change_site(caller, SiteCommand::RevokeToken { token: request.token.clone() }).await?;
@@ -171,5 +185,21 @@ fn to_proto(hash: &str, token: &Token) -> v1::AccessToken {
         expires_at: expires_at.map(time::to_proto),
         state: state.to_owned(),
         file_members: token.files.iter().copied().collect(),
+    })
+}
+
+fn join_to_proto(site: &Site, (hash, token): (&String, &JoinToken)) -> v1::AccessToken {
+    let state = match token {
+        _ if token.expires_at <= now() => "expired",
+        _ if site.has_lost_issuer(token, now()) => "revoked",
+        JoinToken { used_by: Some(_), .. } => "used",
+        _ => "valid",
+    };
+    message!(v1::AccessToken {
+        sha256: hash.clone(),
+        name: token.issuer.as_ref().map(|it| it.name.clone()).unwrap_or_default(),
+        role: "join".to_owned(),
+        expires_at: Some(time::to_proto(token.expires_at)),
+        state: state.to_owned(),
     })
 }

@@ -80,3 +80,24 @@ async fn a_certificate_that_expires_soon_is_renewed_with_its_names() {
     let names = bessemer_testkit::wait_for("the renewal", LIMIT, is_renewed).await.unwrap();
     assert!(names.contains("metal.test") && names.contains(&site.address(1)), "{names}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_join_token_ends_when_it_or_its_issuers_token_is_revoked() {
+    let site = Site::of(1).await;
+    let first = site.must(1, "host join-token").await;
+    let listed = site.json(1, "token list --join").await;
+    site.must(1, &format!("token revoke {}", listed[0]["sha256"].as_str().unwrap())).await;
+    assert_refused(site.init(2, &format!("--join {first}")).await, "join token");
+
+    let pasted = site.must(1, "host join-token").await;
+    site.must(1, &format!("token revoke {pasted}")).await;
+
+    let token = site.must(1, "token issue anna --role admin").await;
+    std::fs::write(site.path("anna"), token).unwrap();
+    let second = site.must(1, "--token-file anna host join-token").await;
+    site.must(1, "token revoke anna").await;
+    let listed = site.json(1, "token list --join").await;
+    assert_eq!((&listed[0]["name"], &listed[0]["state"]), (&"anna".into(), &"revoked".into()));
+    assert_refused(site.init(2, &format!("--join {second}")).await, "admin who issued it");
+    assert!(!site.path("h2/etc/ca-key.pem").exists());
+}
