@@ -10,6 +10,7 @@ use serde_json::Value;
 use crate::model::Invalid;
 use crate::model::ids::{NodeId, NodeName, PortId, PortgroupId};
 use crate::model::json::{JsonMap, set_key};
+use crate::model::network::check_link_text;
 use crate::model::resource::{Resource, Spec};
 
 /// An Ethernet address; shown in lower case with colons.
@@ -209,6 +210,7 @@ pub type Port = Resource<PortSpec>;
 /// # Errors
 /// [`Invalid`] if a key is unknown, a value is invalid, or the keys do not identify a switch port.
 pub fn check_link(link: &JsonMap) -> Result<(), Invalid> {
+    check_link_text(link)?;
     let field = "spec.local_link_connection";
     for (key, value) in link {
         let is_known = value.as_str().is_some_and(|text| match key.as_str() {

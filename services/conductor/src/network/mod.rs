@@ -110,12 +110,28 @@ impl Networks for Services {
     }
 
     async fn apply(&self, call: &Call<'_>, binding: &Binding) -> Result<(), NetworkError> {
+        check_links(binding, "")?;
         self.of(call).apply(call, binding).await
     }
 
     async fn reset(&self, call: &Call<'_>, binding: &Binding) -> Result<(), NetworkError> {
+        // Only the switch service is sent the link again.
+        if matches!(binding, Binding::Vlans { .. }) {
+            let remedy = "; reset that switch port by hand, then set the node's network interface \
+                          to noop and back";
+            check_links(binding, remedy)?;
+        }
         self.of(call).reset(call, binding).await
     }
+}
+
+fn check_links(binding: &Binding, remedy: &str) -> Result<(), NetworkError> {
+    binding.check_links().map_err(|invalid| {
+        NetworkError::Invalid(Problem::new(
+            Reason::NetworkNotConfigured,
+            format!("a port's {invalid}{remedy}"),
+        ))
+    })
 }
 
 fn unsupported(binding: &Binding) -> NetworkError {

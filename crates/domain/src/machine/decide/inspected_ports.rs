@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::machine::{Event, State, Subject};
 use crate::model::FeatureLevel;
-use crate::model::network::heard_link;
+use crate::model::network::{check_link_text, heard_link};
 use crate::model::node::{Inspected, Node};
 use crate::model::port::PortSpec;
 
@@ -15,6 +15,10 @@ pub(super) fn record(state: &State, node: &Node, inspected: &Inspected) -> Vec<(
             && spec.local_link_connection.is_empty();
         let local_link_connection =
             heard_link(&inspected.inventory, spec.address).filter(|_| is_open)?;
+        // An agent can report any text as its neighbour.
+        if state.feature_level >= FeatureLevel::ISOLATES_TENANTS {
+            check_link_text(&local_link_connection).ok()?;
+        }
         Some(Box::new(PortSpec { local_link_connection, ..spec.clone() }))
     };
     let mut events = Vec::new();

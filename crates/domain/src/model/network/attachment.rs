@@ -5,7 +5,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::link::{check_link_text, check_text};
 use super::{Link, Network, Switchport};
+use crate::model::Invalid;
 use crate::model::ids::{CommandId, PortId, PortgroupId};
 use crate::model::json::JsonMap;
 use crate::model::port::MacAddress;
@@ -165,6 +167,24 @@ impl Vif {
 }
 
 impl Binding {
+    /// Checks its links as [`check_link_text`] does. Older versions have stored any text.
+    ///
+    /// # Errors
+    /// [`Invalid`] for the first value that must not reach a switch.
+    pub fn check_links(&self) -> Result<(), Invalid> {
+        match self {
+            Self::Vlans { link, .. } => check_text("port_id", &link.port_id),
+            Self::ServicePort { profile, .. } | Self::Vif { profile, .. } => {
+                let links = profile.get("local_link_information").and_then(|it| it.as_array());
+                links
+                    .into_iter()
+                    .flatten()
+                    .filter_map(|it| it.as_object())
+                    .try_for_each(check_link_text)
+            }
+        }
+    }
+
     /// The switch ports that it configures.
     #[must_use]
     pub fn links(&self) -> Vec<Link> {

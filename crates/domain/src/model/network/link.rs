@@ -5,9 +5,13 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::model::Invalid;
 use crate::model::json::JsonMap;
 use crate::model::node::{Inventory, Neighbour};
 use crate::model::port::{MacAddress, PortSpec};
+
+/// The longest text that LLDP can carry.
+const TEXT_BYTES_MAX: usize = 255;
 
 /// A switch port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +82,27 @@ impl fmt::Display for Link {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of switch {}", self.port_id, self.switch_id)
     }
+}
+
+/// Checks that the values of a `local_link_connection` are short printable text. Switch drivers put
+/// them into commands for a switch's command line.
+///
+/// # Errors
+/// [`Invalid`] for the first value that is not.
+pub fn check_link_text(connection: &JsonMap) -> Result<(), Invalid> {
+    connection
+        .iter()
+        .try_for_each(|(key, value)| check_text(key, value.as_str().unwrap_or_default()))
+}
+
+pub(super) fn check_text(key: &str, text: &str) -> Result<(), Invalid> {
+    let is_printable = |it: char| it == ' ' || it.is_ascii_graphic() || it.is_alphanumeric();
+    if text.len() <= TEXT_BYTES_MAX && text.chars().all(is_printable) {
+        return Ok(());
+    }
+    let shown: String = text.escape_debug().take(64).collect();
+    let reason = format!("must be printable text of at most {TEXT_BYTES_MAX} bytes, on one line");
+    Err(Invalid::new(&format!("spec.local_link_connection.{key}"), &shown, reason))
 }
 
 pub(crate) fn is_unmanaged(port: &PortSpec) -> bool {

@@ -71,3 +71,16 @@ fn second_node_on_a_switch_port_fails_before_any_move() {
     assert_eq!(moves(&mut world, |world| run(world, ProvisionVerb::Provide)), []);
     assert_eq!(reason(&world), "SWITCH_PORT_SHARED");
 }
+
+#[test]
+fn link_takes_only_short_printable_text_from_any_source() {
+    for text in ["p7\nshutdown", "p7\r", "p7\u{1b}[A", "p7\u{2028}", &"p".repeat(256)] {
+        let mut world = site();
+        add_node(&mut world, 1, "ironic-networking", None);
+        inspect(&mut world, text);
+        let spec = &world.state.ports().get(port_id(&world)).unwrap().spec;
+        assert_eq!(spec.local_link_connection, serde_json::Map::new(), "{text}");
+        let error = bessemer_domain::model::port::check_link(&link(text)).unwrap_err().to_string();
+        assert!(error.contains("local_link_connection.port_id"), "{error}");
+    }
+}

@@ -131,6 +131,8 @@ pub(crate) fn check_placement(
     }
     let is_for_tenant = target.network == Network::Tenant;
     if state.feature_level >= FeatureLevel::ISOLATES_TENANTS {
+        let checked = target.bindings.iter().try_for_each(Binding::check_links);
+        checked.map_err(|invalid| not_configured(format!("a port's {invalid}")))?;
         isolation::check_target(state, node, target)?;
         if backend == Backend::SwitchService && is_for_tenant {
             vlans::check_not_left_over(state, node)
