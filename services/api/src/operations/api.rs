@@ -162,9 +162,8 @@ impl Api {
         node: &Node,
     ) -> v1::Node {
         let mut message = self.node_message(state, &project::view(project, state, node));
-        if let Some(status) = message.status.as_mut().filter(|_| project::is_lessee(project, node))
-        {
-            project::trim_status(state, node, status);
+        if let Some(status) = &mut message.status {
+            project::trim_status(project, state, node, status);
         }
         message
     }

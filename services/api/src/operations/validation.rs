@@ -9,7 +9,7 @@ use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, HardwareType, Node, NodeSpec, glance_image, key_problems,
 };
 use bessemer_domain::model::order::ImageRequest;
-use bessemer_domain::queries::access::check_granted;
+use bessemer_domain::queries::access::{View, check_granted};
 use bessemer_domain::queries::readiness;
 use bessemer_hardware::HardwareError;
 use bessemer_proto::v1;
@@ -34,8 +34,9 @@ impl Api {
         node: &Node,
         given: Option<&v1::DeploymentSpec>,
     ) -> Vec<Verdict> {
-        let is_lessee = super::project::is_lessee(requester.who.project(), node);
-        let own = is_lessee.then(|| state.since_handover(node));
+        let view = View::new(requester.who.project(), state, node);
+        // The checks need the `driver_info` that a lessee's view lacks.
+        let own = view.is_partial().then(|| state.since_handover(node));
         let node = own.as_ref().unwrap_or(node);
         let deploy = match requested(node, given) {
             None => {
@@ -70,7 +71,10 @@ impl Api {
             verdict("power", &[own_bmc(state, node), power(node, requester.expects_ironic)]),
         ];
         if node.spec.network_backend().is_some() {
-            verdicts.insert(4, verdict("network", &[network(state, node)]));
+            let hidden =
+                || Err("the node has an earlier tenant's system; undeploy it first".to_owned());
+            let checked = if view.hides_system() { hidden() } else { network(state, node) };
+            verdicts.insert(4, verdict("network", &[checked]));
         }
         verdicts
     }

@@ -22,7 +22,7 @@ use super::resource::{Columns, Context, Resource, Settable};
 use super::value::Fields;
 use super::{Rest, Shared, answer};
 use crate::operations::api::Freshness;
-use crate::operations::project::is_seen;
+use crate::operations::project::{View, is_seen};
 use crate::operations::reference::new_id;
 use crate::operations::resource::{Kind, find};
 
@@ -51,6 +51,8 @@ pub(super) trait Collection: Sized + 'static {
     const WRITES_ARE_405: bool = false;
     /// Whether a path can name one by anything but its UUID.
     const HAS_NAMES: bool = true;
+    /// Whether one belongs to the deployed system, and is hidden with that.
+    const IS_OF_SYSTEM: bool = false;
 
     /// Checks a new one by the request's version.
     fn check_new(_fields: &Fields, _asked: &Asked) -> Result<(), Fault> {
@@ -112,10 +114,13 @@ pub(super) fn of_node<S: Spec + 'static>(
 }
 
 /// Somebody who is held to a project sees the parts of the project's nodes, and nothing else.
-fn is_seen_with_node<S: Spec>(asked: &Asked, state: &State, spec: &S) -> bool {
+fn is_seen_with_node<C: Collection>(asked: &Asked, state: &State, spec: &C::Spec) -> bool {
     let Some(project) = asked.project() else { return true };
     let node = spec.node().and_then(|node| state.node(node));
-    node.is_some_and(|node| is_seen(Some(project), node))
+    node.is_some_and(|node| {
+        is_seen(Some(project), node)
+            && !(C::IS_OF_SYSTEM && View::new(Some(project), state, node).hides_system())
+    })
 }
 
 fn check_version<C: Collection>(asked: &Asked) -> Result<(), Fault> {
@@ -218,7 +223,8 @@ pub(super) async fn page<C: Collection>(
     let test = C::test(&mut query, &state)?;
     query.finish()?;
     let context = Context { state: &state, asked };
-    let is_wanted = |it: &&Item<C>| test(&it.spec) && is_seen_with_node(asked, &state, &it.spec);
+    let is_wanted =
+        |it: &&Item<C>| test(&it.spec) && is_seen_with_node::<C>(asked, &state, &it.spec);
     let wanted = (C::KIND.all)(&state).iter().filter(is_wanted);
     Ok(listing.page(wanted, &context, path, &pairs)?.answer(&rest.api.ledger))
 }
@@ -354,7 +360,7 @@ fn shown<C: Collection>(
     status: StatusCode,
 ) -> Result<Response, Fault> {
     let (item, context) = (C::find(state, reference)?, Context { state, asked });
-    if !is_seen_with_node(asked, state, &item.spec) {
+    if !is_seen_with_node::<C>(asked, state, &item.spec) {
         return Err(Failure::not_found(C::Spec::KIND, reference).into());
     }
     Ok(C::RESOURCE.answer(status, item, columns, &context))

@@ -1,5 +1,7 @@
 //! Ports: the network interfaces of nodes.
 
+use std::borrow::Cow;
+
 use axum::extract::{Path, Query as Pairs};
 use axum::response::Response;
 use bessemer_domain::State;
@@ -28,7 +30,14 @@ const FIELDS: &[F] = &[
     F::uuid(1),
     F::new("address", 1, |it, _| Shown::Name(&it.spec.address)).summary().settable(),
     F::node_uuid(1),
-    F::new("extra", 1, |it, _| Shown::Object(&it.spec.extra)).unsortable().settable(),
+    F::new("extra", 1, |it, context| {
+        match context.view(it.spec.node).map(|view| view.extra_of(&it.spec)) {
+            Some(Cow::Owned(extra)) => extra.into(),
+            Some(Cow::Borrowed(_)) | None => Shown::Object(&it.spec.extra),
+        }
+    })
+    .unsortable()
+    .settable(),
     F::new("pxe_enabled", 19, |it, _| it.spec.pxe_enabled.into()).settable(),
     F::new("local_link_connection", 19, |it, _| Shown::Object(&it.spec.local_link_connection))
         .unsortable()
@@ -47,8 +56,7 @@ const FIELDS: &[F] = &[
     F::created_at(1),
     F::updated_at(1),
     F::new("internal_info", 18, |it, context| {
-        super::node::vif::internal_info(context.state, it.spec.node, |vif| vif.port == Some(it.id))
-            .into()
+        super::node::vif::internal_info(context, it.spec.node, |vif| vif.port == Some(it.id)).into()
     })
     .unsortable(),
 ];

@@ -41,10 +41,8 @@ const FIELDS: &[F] = &[
     })
     .unsortable(),
     F::new("internal_info", SINCE, |it, context| {
-        super::node::vif::internal_info(context.state, it.spec.node, |vif| {
-            vif.portgroup == Some(it.id)
-        })
-        .into()
+        super::node::vif::internal_info(context, it.spec.node, |vif| vif.portgroup == Some(it.id))
+            .into()
     })
     .unsortable(),
     F::new("dynamic_portgroup", 111, |_, _| false.into()),

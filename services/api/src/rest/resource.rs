@@ -3,7 +3,9 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::State;
+use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::resource::{Resource as Kept, Spec};
+use bessemer_domain::queries::access::View;
 
 use super::answer;
 use super::asked::Asked;
@@ -27,6 +29,13 @@ const DETAIL_SINCE: u16 = 43;
 pub(super) struct Context<'a> {
     pub(super) state: &'a State,
     pub(super) asked: &'a Asked,
+}
+
+impl<'a> Context<'a> {
+    /// The caller's view of a node.
+    pub(super) fn view(&self, node: NodeId) -> Option<View<'a, 'a>> {
+        Some(View::new(self.asked.project(), self.state, self.state.node(node)?))
+    }
 }
 
 /// How a field's value is found.

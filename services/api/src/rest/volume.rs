@@ -134,6 +134,7 @@ const TARGET_FIELDS: &[T] = &[
 
 impl Collection for VolumeTargets {
     type Spec = VolumeTargetSpec;
+    const IS_OF_SYSTEM: bool = true;
     type Message = v1::VolumeTarget;
     const KIND: &'static Kind<VolumeTargetSpec, v1::VolumeTarget> = &TARGETS;
     const RESOURCE: &'static Resource<VolumeTarget> = &Resource {

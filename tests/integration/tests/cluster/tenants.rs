@@ -4,8 +4,9 @@ use bessemer_client::Client;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::node_watch_service_client::NodeWatchServiceClient;
 use bessemer_proto::v1::{
-    AllocationSpec, CreateAllocationRequest, DeployNodeRequest, DeploymentSpec, NodeOrder,
-    OpenConsole, UpdateNodeRequest, WatchNodesRequest,
+    AllocationSpec, CreateAllocationRequest, DeployNodeRequest, DeploymentSpec, GetNodeRequest,
+    ListEventsRequest, ListOperationsRequest, NodeOrder, OpenConsole, UpdateNodeRequest,
+    WatchNodesRequest,
 };
 use bessemer_testkit::{Cluster, Options, Process, verb};
 use futures::TryStreamExt;
@@ -188,5 +189,32 @@ async fn revocation_ends_the_tokens_console_and_streams() {
         nodes.into_inner().try_for_each(|_| ok(())).await,
     ] {
         assert_eq!(end.unwrap_err().code(), tonic::Code::Unauthenticated);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_owner_reads_nothing_of_the_earlier_owners_deployment() {
+    let cluster = start().await;
+    admin(&cluster, "node set n --owner red");
+    let spec = deployment(&cluster);
+    let source = spec.image.clone().unwrap().source;
+    cluster.deploy("n", spec).await.unwrap();
+    cluster.until_state("n", "active").await.unwrap();
+    admin(&cluster, "node set n --owner blue");
+    admin(&cluster, "node set n --description changed");
+    let at_revision = cluster.events("n").await.unwrap().last().unwrap().revision;
+
+    let blue = project(&cluster, "blue");
+    for _ in 0..2 {
+        let past = GetNodeRequest { node: "n".into(), at_revision, ..Default::default() };
+        assert!(blue.get_node(past).await.unwrap_err().to_string().contains("at_revision"));
+        let events = blue.list_events(ListEventsRequest::default()).await.unwrap().events;
+        assert!(events.iter().all(|it| !String::from_utf8_lossy(&it.record).contains(&source)));
+        let operations =
+            blue.list_operations(ListOperationsRequest::default()).await.unwrap().operations;
+        assert!(operations.len() <= 1, "{operations:?}");
+        if blue.undeploy_node(verb("n")).await.is_ok() {
+            cluster.until_state("n", "available").await.unwrap();
+        }
     }
 }

@@ -4,9 +4,11 @@
 
 mod changes;
 mod grants;
+mod view;
 
 pub use self::changes::check_change;
 pub use self::grants::check_granted;
+pub use self::view::View;
 use crate::machine::State;
 use crate::machine::rules::network::isolation::may_be_on_service_network;
 use crate::machine::rules::tenancy::Inherited;

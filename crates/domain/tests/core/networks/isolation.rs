@@ -2,7 +2,7 @@
 
 use bessemer_domain::machine::rules::network::isolation::conflicts;
 use bessemer_domain::model::node::{BootOnce, ManagementChange};
-use bessemer_domain::queries::access::{check_change, check_console, check_console_input};
+use bessemer_domain::queries::access::{View, check_change, check_console, check_console_input};
 use bessemer_domain::queries::network::may_start_agent;
 
 use super::*;
@@ -228,6 +228,29 @@ fn disk_must_be_selected_for_a_node_that_was_cleaned_before_the_upgrade() {
     add_available(&mut world, 1, "red", 100);
     let world = world.upgraded();
     assert!(may_start_agent(&world.state, world.node()));
+}
+
+#[test]
+fn view_of_the_next_lessee_has_none_of_the_earlier_networks() {
+    let seen = |world: &World, project| {
+        let view = View::new(project, &world.state, world.node());
+        let port = world.state.ports().get(port_id(world)).unwrap();
+        format!("{:?} {:?}", view.attachment(), view.extra_of(&port.spec))
+    };
+    let mut world = site();
+    add_available(&mut world, 1, "red", 3456);
+    run_deploy(&mut world);
+    assert!(seen(&world, Some("red")).contains("3456"));
+    lease(&mut world, "blue");
+    assert!(seen(&world, None).contains("3456") && !seen(&world, Some("blue")).contains("3456"));
+
+    add_node(&mut world, 2, "neutron", Some("p2"));
+    run(&mut world, ProvisionVerb::Provide);
+    lease(&mut world, "red");
+    vifs::attach(&mut world, "reds-vif").unwrap();
+    run_deploy(&mut world);
+    lease(&mut world, "blue");
+    assert!(seen(&world, None).contains("reds") && !seen(&world, Some("blue")).contains("reds"));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use bessemer_wire::Failure;
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
 use crate::operations::event::{filter, reached};
-use crate::operations::project::is_lessee;
+use crate::operations::project::View;
 use crate::operations::{ledger_error, operation};
 
 use crate::operations::reference::NodeReference;
@@ -31,7 +31,7 @@ impl Api {
         let node = NodeReference::Id(found.node).find_for(who.project(), state)?;
         let operation = bessemer_wire::operation::to_proto(state, found);
         let mut message = self.node_message_for(who.project(), state, node);
-        if operation.has_successor && !is_lessee(who.project(), node) {
+        if operation.has_successor && !View::new(who.project(), state, node).is_partial() {
             message = self.node_at_end(state, node.id, &operation)?.unwrap_or(message);
         }
         message.status.get_or_insert_default().operation = Some(Box::new(operation));
@@ -91,13 +91,22 @@ impl Api {
             let subject = Subject::Conductor(conductor.id.clone());
             knows_conductors &= self.records_until(state, subject, revision, &mut records)?;
         }
+        if who.project().is_some() {
+            // The view depends on the feature level of the time.
+            self.records_until(state, Subject::Cluster, revision, &mut records)?;
+            records.sort_by_key(|record| record.revision);
+        }
         let past = State::of_subjects(&records);
         let Some(node) = past.node(id) else { return Err(self.absent(id, revision, &records)?) };
-        if is_lessee(who.project(), node) {
+        let is_of_earlier_owner =
+            |now| View::new(who.project(), state, now).is_of_earlier_owner(revision);
+        if View::new(who.project(), &past, node).is_partial()
+            || state.node(id).is_some_and(is_of_earlier_owner)
+        {
             return Err(Invalid::new(
                 "at_revision",
                 &revision.to_string(),
-                "is before the project owned the node",
+                "is before the project owned the node, or before its earlier tenant's data was cleaned",
             )
             .into());
         }

@@ -4,13 +4,13 @@
 use std::collections::HashMap;
 
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::Node;
-use bessemer_domain::{Event, State, Subject};
+
+use bessemer_domain::{Event, Revision, State, Subject};
 use bessemer_ledger::Ledger;
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 
-use super::{is_lessee, is_seen};
+use super::{View, is_lessee, is_seen};
 use crate::operations::event::filter;
 use crate::operations::ledger_error;
 use crate::operations::reference::NodeReference;
@@ -69,13 +69,20 @@ impl ProjectEvents {
     pub(crate) fn shows(&mut self, event: &v1::Event) -> Result<bool, Failure> {
         let project @ Some(_) = self.project.as_deref() else { return Ok(true) };
         let Ok(Subject::Node(id)) = event.subject.parse() else { return Ok(false) };
-        let role =
-            |node: &Node| is_seen(project, node).then(|| (is_lessee(project, node), node.version));
-        match self.ledger.look(|state| state.node(id).and_then(role)) {
+        let lease_version = self.ledger.look(|state| {
+            let node = state.node(id).filter(|node| is_seen(project, node))?;
+            let view = View::new(project, state, node);
+            if view.is_partial() && !LESSEE_TYPES.contains(&event.r#type.as_str()) {
+                return None;
+            }
+            let is_leased = is_lessee(project, node);
+            (is_leased || !view.is_of_earlier_owner(Revision(event.revision)))
+                .then_some(is_leased.then_some(node.version))
+        });
+        match lease_version {
             None => Ok(false),
-            Some((false, _)) => Ok(true),
-            Some((true, _)) if !LESSEE_TYPES.contains(&event.r#type.as_str()) => Ok(false),
-            Some((true, version)) => Ok(event.revision >= self.lease_start(id, version)?),
+            Some(None) => Ok(true),
+            Some(Some(version)) => Ok(event.revision >= self.lease_start(id, version)?),
         }
     }
 

@@ -6,16 +6,16 @@ mod events;
 use std::borrow::Cow;
 
 use bessemer_domain::State;
-use bessemer_domain::machine::rules::tenancy::Inherited;
+
 use bessemer_domain::model::allocation::Allocation;
-use bessemer_domain::model::node::{JsonMap, Node, NodeSpec};
+use bessemer_domain::model::node::Node;
 use bessemer_domain::model::operation::Operation;
 use bessemer_proto::v1;
 use bessemer_wire::redact;
 
 pub(crate) use self::events::ProjectEvents;
 pub(crate) use bessemer_domain::queries::access::{
-    check_change, check_console, check_console_input, check_own_deployment, check_owner,
+    View, check_change, check_console, check_console_input, check_own_deployment, check_owner,
     check_released, denied, is_lessee, is_seen,
 };
 
@@ -37,44 +37,50 @@ pub(crate) fn sees_allocation(
 pub(crate) fn sees_operation(project: Option<&str>, state: &State, operation: &Operation) -> bool {
     project.is_none_or(|name| {
         state.node(operation.node).is_some_and(|node| {
-            node.spec.owner == name || (node.spec.lessee == name && operation.lessee == name)
+            let is_hidden = View::new(project, state, node).is_of_earlier_owner(operation.revision);
+            (node.spec.owner == name && !is_hidden)
+                || (node.spec.lessee == name && operation.lessee == name)
         })
     })
 }
 
-/// The node as the caller sees it. A lessee gets neither the owner's data nor an earlier tenant's.
+/// The node of the caller's [`View`].
 pub(crate) fn view<'a>(project: Option<&str>, state: &State, node: &'a Node) -> Cow<'a, Node> {
-    if !is_lessee(project, node) {
-        return Cow::Borrowed(node);
-    }
-    let mut seen = state.since_handover(node);
-    seen.spec = NodeSpec { driver_info: JsonMap::new(), ..NodeSpec::clone(&seen.spec) }.into();
-    seen.inventory = None;
-    if let Some(staged) = &mut seen.machine.staged {
+    let mut seen = View::new(project, state, node).node();
+    if is_lessee(project, node)
+        && let Some(staged) = &mut seen.to_mut().machine.staged
+    {
         staged.source = redact::text(&staged.source);
     }
-    Cow::Owned(seen)
+    seen
 }
 
-/// Removes from a lessee's [`view`] what the status takes from other parts of the state.
-pub(crate) fn trim_status(state: &State, node: &Node, status: &mut v1::NodeStatus) {
-    status.survey.clear();
-    status.missing_disks.clear();
+/// Limits to the caller's [`View`] what a status takes from other parts of the state.
+pub(crate) fn trim_status(
+    project: Option<&str>,
+    state: &State,
+    node: &Node,
+    status: &mut v1::NodeStatus,
+) {
+    let view = View::new(project, state, node);
+    if !view.is_partial() {
+        return;
+    }
+    if is_lessee(project, node) {
+        status.survey.clear();
+        status.missing_disks.clear();
+    }
     if status.last_error.is_empty() {
         status.failure_reason.clear();
         status.failure_remedy.clear();
     }
     // The system of a failed adoption is not the lessee's either.
-    status.system.take_if(|_| state.inherited(node).is_some() || node.deployment.is_none());
-    if state.inherited(node).is_some() {
+    status.system.take_if(|_| view.hides_deployment() || node.deployment.is_none());
+    if view.hides_deployment() {
         status.warnings =
             vec!["the deployment is older than the lease, and is not shown".to_owned()];
     }
-    if let Some(network) =
-        status.network.as_mut().filter(|_| state.inherited(node) == Some(Inherited::FromLessee))
-    {
-        network.bindings.clear();
-        network.vifs.clear();
-        network.error.clear();
+    if let Some(network) = &mut status.network {
+        *network = bessemer_wire::network::to_proto(&view.attachment());
     }
 }

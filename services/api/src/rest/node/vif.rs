@@ -4,16 +4,17 @@
 
 use super::reference;
 use crate::operations::api::Freshness;
+use crate::operations::project::View;
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
+use crate::rest::resource::Context;
 use crate::rest::value::Fields;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
-use bessemer_domain::State;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::network::{Backend, Vif};
 use bessemer_proto::v1;
@@ -25,18 +26,19 @@ const SINCE: u16 = 28;
 async fn attached(rest: &Shared, asked: &Asked, node: &str) -> Result<Option<Vec<Vif>>, Fault> {
     asked.version.has("VIFs", SINCE)?;
     let state = rest.api.state(Freshness::Latest).await?;
-    let node = reference(node)?.find(&state)?;
+    let node = reference(node)?.find_for(asked.project(), &state)?;
     let has_vifs = node.spec.network_backend().is_some_and(Backend::has_vifs);
-    Ok(has_vifs.then(|| state.attachment(node.id).vifs.clone()))
+    Ok(has_vifs.then(|| View::new(asked.project(), &state, node).attachment().vifs.clone()))
 }
 
 /// The `internal_info` of the port or port group whose VIF `is_own` selects.
 pub(in crate::rest) fn internal_info(
-    state: &State,
+    context: &Context<'_>,
     node: NodeId,
     is_own: impl Fn(&Vif) -> bool,
 ) -> Value {
-    let vif = state.attachment(node).vifs.iter().find(|vif| is_own(vif));
+    let attachment = context.view(node).map(View::attachment);
+    let vif = attachment.iter().flat_map(|it| &it.vifs).find(|vif| is_own(vif));
     vif.map_or_else(|| json!({}), |vif| json!({ "tenant_vif_port_id": vif.id }))
 }
 
