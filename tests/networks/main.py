@@ -16,11 +16,11 @@ from concurrent.futures import ThreadPoolExecutor
 from testbed.cluster import TARGET
 from testbed.processes import run
 
-from . import neutron_scenarios, scenarios, switch_scenarios
+from . import neutron_scenarios, scenarios, switch_scenarios, topology_scenarios
 from .backend import Backend
 from .keystone import NeutronWithKeystone
 from .lab import Lab
-from .neutron import Neutron
+from .neutron import Neutron, RoutedNeutron
 from .nova_scenario import nova
 from .switch_service import SwitchService
 
@@ -41,6 +41,8 @@ COMMON: list[Scenario] = [
 GROUPS: list[tuple[type[Backend], list[Scenario]]] = [
     (Neutron, [*COMMON, neutron_scenarios.vifs, neutron_scenarios.port_group]),
     (Neutron, [neutron_scenarios.ipxe, neutron_scenarios.flat]),
+    (Neutron, [topology_scenarios.physical_networks, topology_scenarios.ipv6_only, topology_scenarios.tftp_name]),
+    (RoutedNeutron, [topology_scenarios.routed_segments, topology_scenarios.deferred_address]),
     (SwitchService, [*COMMON, switch_scenarios.trunk, switch_scenarios.vlan_ownership, scenarios.control]),
 ]
 SCENARIOS = {

@@ -80,7 +80,7 @@ def ipxe(lab: Lab) -> None:
         """Acts as Neutron's DHCP agent and as iPXE."""
         ports = neutron.ports(f"mac_address={machine.board.mac}&network_id={neutron.network_id(PROVISIONING)}")
         leases.extend(ports)
-        if not ports or not (url := _dhcp_options(ports[0]).get("tag:ipxe,67")):
+        if not ports or not (url := dhcp_options(ports[0]).get("tag:ipxe,67")):
             return False
         url += f"?mac={machine.board.mac}" if "?" not in url else ""
         script = machine.run("curl", "--noproxy", "*", "--fail", "--retry", "3", "--retry-all-errors", "-m", "5", url)
@@ -91,11 +91,11 @@ def ipxe(lab: Lab) -> None:
     lab.order("deploy", a, *lab.image_options("red"))
     lab.expect_tenant(a, RED)
     check(len(leases) == 1 and leases[0]["status"] == "ACTIVE", f"the machine booted with the ports {leases}")
-    options = _dhcp_options(leases[0])
+    options = dhcp_options(leases[0])
     check(options.get("tag:!ipxe,67") == "undionly.kpxe", f"a BIOS is not told to load iPXE: {options}")
     check(options.get("66") == CONDUCTORS, f"the TFTP server is not the conductor's host: {options}")
     (vif,) = _attached(lab, a)
-    check(not _dhcp_options(neutron.port(vif)), "the tenant's port has boot options")
+    check(not dhcp_options(neutron.port(vif)), "the tenant's port has boot options")
 
 
 def flat(lab: Lab) -> None:
@@ -141,5 +141,5 @@ def _attached(lab: Lab, machine: WiredMachine) -> list[str]:
     return listed
 
 
-def _dhcp_options(port: dict[str, Any]) -> dict[str, str]:
+def dhcp_options(port: dict[str, Any]) -> dict[str, str]:
     return {option["opt_name"]: option["opt_value"] for option in port["extra_dhcp_opts"]}

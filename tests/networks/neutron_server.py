@@ -39,12 +39,17 @@ def main() -> None:
         head.get_metadata().create_all(sqlalchemy.create_engine(f"sqlite:///{database}"))
 
     from neutron.wsgi.api import application
+    from neutron_lib.context import Context
 
     # SQLite fails concurrent transactions instead of queuing them.
     lock = threading.Lock()
 
     def serialised(environ: WSGIEnvironment, start_response: StartResponse) -> list[bytes]:
+        # Without Keystone, Neutron treats every caller as an administrator. This context limits a
+        # caller to the roles in X-Roles, as a token would. Keystone's middleware replaces it.
+        environ.update(HTTP_X_USER_ID="caller", HTTP_X_PROJECT_ID="service")
         with lock:
+            environ["neutron.context"] = Context.from_environ(environ)
             return list(application(environ, start_response))
 
     make_server(host, int(port), serialised, Server).serve_forever()

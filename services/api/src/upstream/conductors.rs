@@ -10,9 +10,9 @@ use bessemer_proto::v1::conductor_console_service_client::ConductorConsoleServic
 use bessemer_proto::v1::conductor_log_service_client::ConductorLogServiceClient;
 use bessemer_proto::v1::python_agent_relay_service_client::PythonAgentRelayServiceClient;
 use bessemer_proto::v1::{
-    CallVendorMethodRequest, ConsoleRequest, ConsoleResponse, GetNodeHealthRequest,
-    IdentifyRequest, NodeHealth, ProbeBmcRequest, ProbeBmcResponse, ReadLogsRequest,
-    ReadLogsResponse, RelayHeartbeatRequest, RelayInventoryRequest,
+    CallVendorMethodRequest, ConsoleRequest, ConsoleResponse, DescribeVifResponse,
+    GetNodeHealthRequest, IdentifyRequest, NodeHealth, ProbeBmcRequest, ProbeBmcResponse,
+    ReadLogsRequest, ReadLogsResponse, RelayHeartbeatRequest, RelayInventoryRequest,
 };
 use bessemer_runtime::chain;
 use bessemer_runtime::tls::Transport;
@@ -205,13 +205,13 @@ pub(crate) async fn describe_vif(
     transport: &Transport,
     address: &str,
     request: DescribeVifRequest,
-) -> Result<Vec<String>, Failure> {
+) -> Result<DescribeVifResponse, Failure> {
     let vif = request.vif.clone();
     let relay = |channel| async move {
         ConductorBmcServiceClient::new(channel).describe_vif(request).await
     };
     match call(transport, address, VENDOR_TIMEOUT, relay).await {
-        Ok(found) => Ok(found.physical_networks),
+        Ok(found) => Ok(found),
         Err(status) if status.code() == Code::InvalidArgument => {
             Err(Invalid::new("vif", &vif, format!("is refused: {}", status.message())).into())
         }

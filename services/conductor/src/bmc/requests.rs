@@ -108,10 +108,12 @@ impl ConductorBmcService for BmcRequests {
             .ok_or_else(|| Status::unavailable("the node's network interface has just changed"))?;
         let described = self.networks.neutron.describe_vif(&call, &request.vif, &request.project);
         let mut response = DescribeVifResponse::default();
-        response.physical_networks = described.await.map_err(|error| match error {
+        let found = described.await.map_err(|error| match error {
             NetworkError::Invalid(problem) => Status::invalid_argument(problem.message),
             error => Status::failed_precondition(error.to_string()),
         })?;
+        response.physical_networks = found.names;
+        found.missing_rules.unwrap_or_default().clone_into(&mut response.missing_policy_rules);
         Ok(Response::new(response))
     }
 

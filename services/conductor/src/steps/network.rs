@@ -55,7 +55,7 @@ pub(super) async fn check(context: &Context, job: &Job, node: &Node) -> Result<(
         .plan
         .as_ref()
         .is_some_and(|plan| plan.kind != PlanKind::Undeploy && plan.networks().next().is_some());
-    let Some(call) = Call::new(&context.cluster, node, job.epoch).filter(|_| moves) else {
+    let Some(call) = call(context, job, node, Network::Provisioning).filter(|_| moves) else {
         return Ok(());
     };
     let checked = timeout(RETRY_TIME, persist(job, || context.networks.check(&call))).await;

@@ -1,5 +1,6 @@
 //! Attaches tenants' Neutron ports to a node, and detaches them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bessemer_domain::machine::Resources;
@@ -84,8 +85,9 @@ impl Api {
             question.vif.clone_from(&vif.id);
             requester.who.project().unwrap_or_default().clone_into(&mut question.project);
             let address = conductor_address(state, node)?;
-            physical_networks =
-                conductors::describe_vif(&self.transport, &address, question).await?;
+            let found = conductors::describe_vif(&self.transport, &address, question).await?;
+            check_choice(state, node, &vif, &found.missing_policy_rules)?;
+            physical_networks = found.physical_networks;
         }
         Ok(CommandBody::AttachVif { node: node.id, vif, physical_networks })
     }
@@ -108,6 +110,21 @@ impl Api {
             Err(Invalid::new("vif", vif, reason).into())
         })
     }
+}
+
+/// Refuses to guess the port of a VIF whose physical network Neutron hides.
+fn check_choice(state: &State, node: &Node, vif: &Vif, missing_rules: &str) -> Result<(), Invalid> {
+    let names = state.ports().of(node.id).map(|port| port.spec.physical_network.as_str());
+    let names: BTreeSet<_> = names.filter(|name| !name.is_empty()).collect();
+    if missing_rules.is_empty() || names.len() < 2 || vif.port.is_some() || vif.portgroup.is_some()
+    {
+        return Ok(());
+    }
+    let reason = format!(
+        "cannot be given a port: Neutron hides its physical network, and the node is on several. \
+         Name the port, or allow {missing_rules} to the role `service` in Neutron's policy"
+    );
+    Err(Invalid::new("vif", &vif.id, reason))
 }
 
 fn vif_id(given: &str) -> Result<String, Invalid> {

@@ -32,6 +32,14 @@ pub(super) struct Port {
     pub(super) profile: Option<JsonMap>,
     #[serde(default)]
     pub(super) extra_dhcp_opts: Vec<Value>,
+    #[serde(default)]
+    pub(super) fixed_ips: Vec<FixedIp>,
+    ip_allocation: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct FixedIp {
+    pub(super) subnet_id: String,
 }
 
 impl Port {
@@ -39,12 +47,24 @@ impl Port {
     pub(super) fn host(&self) -> &str {
         self.host.as_deref().unwrap_or_default()
     }
+
+    /// Whether it gets its address only when it is bound, as on a routed network.
+    pub(super) fn awaits_address(&self) -> bool {
+        self.ip_allocation.as_deref() == Some("deferred") && self.fixed_ips.is_empty()
+    }
 }
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Segment {
-    #[serde(rename = "provider:physical_network")]
-    physical_network: Option<String>,
+    pub(super) id: String,
+    pub(super) physical_network: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Subnet {
+    pub(super) id: String,
+    pub(super) ip_version: u8,
+    pub(super) segment_id: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -52,16 +72,27 @@ pub(super) struct Network {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) project_id: String,
-    #[serde(flatten)]
-    segment: Segment,
     #[serde(default)]
-    segments: Vec<Segment>,
+    pub(super) subnets: Vec<String>,
+    l2_adjacency: Option<bool>,
+    /// Neutron leaves out the fields that its policy hides, so a missing one differs from null.
+    #[serde(flatten)]
+    others: JsonMap,
 }
 
 impl Network {
-    pub(super) fn physical_networks(self) -> Vec<String> {
-        let segments = self.segments.into_iter().chain([self.segment]);
-        segments.filter_map(|it| it.physical_network).collect()
+    pub(super) fn is_routed(&self) -> bool {
+        self.l2_adjacency == Some(false)
+    }
+
+    /// The physical networks of all its segments. `None` if Neutron hides them.
+    pub(super) fn physical_networks(&self) -> Option<Vec<String>> {
+        const FIELD: &str = "provider:physical_network";
+        let names: Vec<_> = match self.others.get("segments").and_then(Value::as_array) {
+            Some(segments) => segments.iter().map(|it| &it[FIELD]).collect(),
+            None => vec![self.others.get(FIELD)?],
+        };
+        Some(names.into_iter().filter_map(Value::as_str).map(str::to_owned).collect())
     }
 }
 
@@ -106,7 +137,7 @@ impl Api {
         let request = http.request(method, url);
         Ok(match self.token().await? {
             Some(token) => request.header("X-Auth-Token", token),
-            // A Neutron without authentication still applies its policy, to these roles.
+            // A Neutron without authentication may still apply its policy, to these roles.
             None => request.header("X-Roles", "service"),
         })
     }

@@ -1,6 +1,8 @@
 //! Binds Neutron ports to a node, for the network interfaces `neutron` and `flat`.
 
 mod api;
+mod boot_options;
+mod segments;
 
 use std::time::Duration;
 
@@ -9,13 +11,14 @@ use bessemer_domain::machine::rules::network::{configured_network, service_netwo
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::network;
 use bessemer_domain::model::network::Binding;
-use bessemer_domain::model::node::JsonMap;
+use bessemer_domain::model::node::{JsonMap, Node, PlanKind};
 use bessemer_domain::model::port::MacAddress;
 use reqwest::Method;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use self::api::{Api, Network, Port};
+use self::segments::PhysicalNetworks;
 use super::endpoint::InFlight;
 use super::{Call, NetworkError, Networks, NeutronConfig, unsupported};
 
@@ -40,10 +43,12 @@ impl Neutron {
         call: &Call<'_>,
         id: &str,
         project: &str,
-    ) -> Result<Vec<String>, NetworkError> {
+    ) -> Result<PhysicalNetworks, NetworkError> {
         let port = self.api.port(call, id).await?;
         let port = port.filter(|port| project.is_empty() || port.project_id == project);
-        Ok(self.check_vif(call, &port.ok_or_else(|| missing(id))?).await?.physical_networks())
+        let port = port.ok_or_else(|| missing(id))?;
+        let network = self.check_vif(call, &port).await?;
+        segments::physical_networks(&self.api, call, &network, &port).await
     }
 
     async fn check_vif(&self, call: &Call<'_>, port: &Port) -> Result<Network, NetworkError> {
@@ -79,8 +84,7 @@ impl Neutron {
             (Some(_), false) => "several networks named",
             (None, _) => "no network",
         };
-        let message = format!("Neutron has {finding} `{name}`; give the network's UUID");
-        Err(NetworkError::Invalid(Problem::new(Reason::NetworkNotConfigured, message)))
+        Err(not_configured(format!("Neutron has {finding} `{name}`; give the network's UUID")))
     }
 
     /// The ports that a conductor has created for this address, on any network.
@@ -116,7 +120,7 @@ impl Neutron {
         fields["device_owner"] = "baremetal:none".into();
         fields["device_id"] = call.node.id.to_string().into();
         if !call.dhcp_options.is_empty() {
-            fields["extra_dhcp_opts"] = dhcp_options(call).collect();
+            fields["extra_dhcp_opts"] = boot_options::of(call).await?.into();
         }
         let port = self.api.change(call, Method::POST, None, Some(fields)).await?;
         self.until_active(call, port.ok_or_else(|| missing("on the service network"))?).await
@@ -141,13 +145,23 @@ impl Neutron {
                 self.update(call, &port.id, unbound()).await?;
             }
             fields = binding_fields(call, address, profile);
+            let card = profile.get("physical_network").and_then(Value::as_str);
+            if let Some(card) = card.filter(|_| port.awaits_address()) {
+                let network = self.network(call, &port.network_id).await?;
+                let subnets = segments::subnets_on(&self.api, call, &network, card).await?;
+                if !subnets.is_empty() {
+                    fields["fixed_ips"] =
+                        subnets.iter().map(|id| json!({"subnet_id": id})).collect();
+                }
+            }
         }
-        let has_option = |wanted: Value| {
+        let has_option = |wanted: &Value| {
             let is_same = |it: &Value| ["opt_name", "opt_value"].iter().all(|k| it[k] == wanted[k]);
             port.extra_dhcp_opts.iter().any(is_same)
         };
-        if !dhcp_options(call).all(has_option) {
-            fields["extra_dhcp_opts"] = dhcp_options(call).collect();
+        let options = boot_options::of(call).await?;
+        if !options.iter().all(has_option) {
+            fields["extra_dhcp_opts"] = options.into();
         }
         if fields != json!({}) {
             port = self.update(call, &port.id, fields).await?.ok_or_else(|| missing(&port.id))?;
@@ -214,11 +228,17 @@ impl Networks for Neutron {
         for purpose in networks.iter().filter(|it| it.is_service() && !uses_vifs(it)) {
             let (_, name) =
                 call.read(|state| configured_network(state, call.node, call.backend, *purpose))?;
-            self.network(call, &name).await?;
+            boot_options::check(&self.api, call, &self.network(call, &name).await?).await?;
         }
         if networks.iter().any(uses_vifs) {
-            for vif in call.read(|state| Ok(state.attachment(call.node.id).vifs.clone()))? {
-                self.describe_vif(call, &vif.id, "").await?;
+            let vifs = call.read(|state| Ok(state.attachment(call.node.id).vifs.clone()))?;
+            for vif in &vifs {
+                let port = self.api.port(call, &vif.id).await?.ok_or_else(|| missing(&vif.id))?;
+                let network = self.check_vif(call, &port).await?;
+                if port.awaits_address() {
+                    check_network_data(call.node, &vif.id, vifs.len())?;
+                    segments::check_located(&self.api, call, &network).await?;
+                }
             }
         }
         Ok(())
@@ -260,9 +280,38 @@ fn service_port_name(call: &Call<'_>) -> String {
     format!("bessemer-{}", call.node.id)
 }
 
-fn missing(id: &str) -> NetworkError {
-    let message = format!("Neutron has no port {id}");
+fn not_configured(message: String) -> NetworkError {
     NetworkError::Invalid(Problem::new(Reason::NetworkNotConfigured, message))
+}
+
+fn missing(id: &str) -> NetworkError {
+    not_configured(format!("Neutron has no port {id}"))
+}
+
+/// Refuses network data that was written before a VIF had its address, unless it uses DHCP. Nova
+/// leaves such a VIF out, and the system would then configure no network.
+fn check_network_data(node: &Node, vif: &str, vif_count: usize) -> Result<(), NetworkError> {
+    let deploys = node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Deploy);
+    let drive = node.deployment.as_ref().and_then(|it| it.spec.config_drive.as_ref());
+    let Some(data) = drive.and_then(|it| it.network_data.as_ref()).filter(|_| deploys) else {
+        return Ok(());
+    };
+    if uses_dhcp(&json!(data), vif_count) {
+        return Ok(());
+    }
+    Err(not_configured(format!(
+        "VIF {vif} is on a routed network and has no address yet, so the config drive's network \
+         data cannot hold it; create the Neutron port with an address on one of the node's \
+         segments, or use DHCP"
+    )))
+}
+
+fn uses_dhcp(network_data: &Value, vif_count: usize) -> bool {
+    let list = |name| network_data[name].as_array().map(Vec::as_slice).unwrap_or_default();
+    let is_dynamic = |it: &Value| {
+        it["type"].as_str().is_some_and(|kind| kind.contains("dhcp") || kind.contains("slaac"))
+    };
+    list("links").len() >= vif_count && list("networks").iter().any(is_dynamic)
 }
 
 fn unbound() -> Value {
@@ -279,9 +328,4 @@ fn binding_fields(call: &Call<'_>, address: Option<MacAddress>, profile: &JsonMa
         fields["mac_address"] = address.to_string().into();
     }
     fields
-}
-
-fn dhcp_options(call: &Call<'_>) -> impl Iterator<Item = Value> {
-    let options = call.dhcp_options.iter();
-    options.map(|(name, value)| json!({"opt_name": name, "opt_value": value, "ip_version": 4}))
 }
