@@ -3,6 +3,7 @@
 
 use super::NodeChange;
 use crate::machine::{Event, Hold};
+use crate::model::FeatureLevel;
 use crate::model::node::{
     BootChangeCause, ManagementChange, ManagementRequest, Node, PlanKind, PowerRequest, PowerTarget,
 };
@@ -42,6 +43,13 @@ pub(super) fn fold(node: &mut Node, hold: Option<&Hold>, change: &NodeChange<'_>
             // A pending power-off stays, because the plan may end before it touches the machine.
             node.power.request.take_if(|request| request.target != PowerTarget::Off);
             if !matches!(plan.kind, PlanKind::Verify | PlanKind::Adopt) {
+                node.management.free_drive(at);
+            }
+        }
+        // A medium ends with its tenant, because a node can become available without a plan.
+        Event::NodeUpdated { spec, .. } if change.level >= FeatureLevel::ISOLATES_TENANTS => {
+            let has_left = !["", &spec.owner, &spec.lessee].contains(&node.spec.tenant());
+            if has_left && node.deployment.is_none() && node.management.has_medium() {
                 node.management.free_drive(at);
             }
         }

@@ -135,13 +135,18 @@ impl Management {
         self.failure = Some(message.to_owned());
     }
 
+    /// Whether a medium is attached, or about to be.
+    pub(crate) fn has_medium(&self) -> bool {
+        let attaches =
+            |it: &ManagementRequest| matches!(it.change, ManagementChange::VirtualMedia(Some(_)));
+        self.virtual_media.is_some() || self.requests.iter().any(attaches)
+    }
+
     /// Requests a detach if media is attached or about to be: other work needs the drive, and the
     /// machine's next user must not find the image.
     pub(crate) fn free_drive(&mut self, now: Timestamp) {
-        let attaches =
-            |it: &ManagementRequest| matches!(it.change, ManagementChange::VirtualMedia(Some(_)));
         self.failure = None;
-        if self.virtual_media.is_some() || self.requests.iter().any(attaches) {
+        if self.has_medium() {
             let change = ManagementChange::VirtualMedia(None);
             self.ask(ManagementRequest { change, since: now, until: now + MANAGEMENT_LIMIT });
         }

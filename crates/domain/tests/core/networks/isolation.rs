@@ -212,6 +212,29 @@ fn medium_of_a_tenant_closes_the_machine_until_it_is_cleaned() {
 }
 
 #[test]
+fn medium_of_an_unused_node_is_detached_when_its_tenant_loses_the_node() {
+    let url = "http://red/live.iso".to_owned();
+    for (first, then, is_detached) in [
+        (FieldChange::Lessee("red".into()), FieldChange::Lessee("blue".into()), true),
+        (FieldChange::Lessee("red".into()), FieldChange::Lessee(String::new()), true),
+        (FieldChange::Owner("red".into()), FieldChange::Owner("blue".into()), true),
+        (FieldChange::Owner("red".into()), FieldChange::Lessee("blue".into()), false),
+        (FieldChange::ResourceClass("gold".into()), FieldChange::Lessee("blue".into()), false),
+    ] {
+        let mut world = World::available().upgraded();
+        world.update(first).unwrap();
+        let change = ManagementChange::VirtualMedia(Some(url.clone()));
+        let node = world.subject;
+        world.expect(CommandBody::SetManagement { node, expected_version: None, change });
+        world.update(then.clone()).unwrap();
+        let pending: Vec<_> =
+            world.node().management.requests.iter().map(|it| &it.change).collect();
+        let medium = (!is_detached).then(|| url.clone());
+        assert_eq!(pending, [&ManagementChange::VirtualMedia(medium)], "{then:?}");
+    }
+}
+
+#[test]
 fn new_owner_does_not_inherit_the_secrets_of_the_instance_info() {
     let mut world = World::available().upgraded();
     own(&mut world, "red").unwrap();
