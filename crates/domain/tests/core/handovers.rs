@@ -190,6 +190,16 @@ fn allocation_of_an_unused_node_ends_with_its_lease() {
 }
 
 #[test]
+fn allocation_of_an_unused_node_ends_with_its_ownership() {
+    let mut world = World::available().upgraded();
+    world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
+    world.update(FieldChange::Owner("blue".to_owned())).unwrap();
+    assert!(allocate(&mut world, 1));
+    world.update(FieldChange::Owner("red".to_owned())).unwrap();
+    assert_eq!(world.node().allocation, None);
+}
+
+#[test]
 fn project_keeps_at_most_100_failed_allocations() {
     let mut world = World::new().upgraded();
     (0..100).for_each(|number| assert!(!allocate(&mut world, number)));

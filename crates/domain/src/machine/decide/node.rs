@@ -74,10 +74,11 @@ pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Dec
     let mut spec = NodeSpec::clone(&node.spec);
     let ends_lease =
         state.feature_level >= FeatureLevel::BINDS_ORDERS && ends_unused_lease(node, changes);
+    let ends_ownership = ends_unused_ownership(state, node, changes);
     if ends_lease {
         spec.instance_info.clear();
         spec.instance_name.clear();
-    } else if ends_unused_ownership(state, node, changes) {
+    } else if ends_ownership {
         spec.instance_info.retain(|key, _| !OWNERS_SECRETS.contains(&key.as_str()));
     }
     for change in changes {
@@ -104,10 +105,13 @@ pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Dec
             verb: "update of driver, driver_info or conductor_group".to_owned(),
         });
     }
+    let stays_as_lessee = ends_ownership && spec.lessee == node.spec.owner;
     let mut events =
         vec![(Subject::Node(node.id), Event::NodeUpdated { name, spec: Arc::new(spec) })];
     let allocation = node.allocation.and_then(|id| state.allocation(id));
-    if ends_lease && allocation.is_some_and(|it| it.spec.owner == node.spec.lessee) {
+    let is_tenants = allocation.is_some_and(|it| it.spec.owner == node.spec.tenant());
+
+    if (ends_lease || ends_ownership) && is_tenants && !stays_as_lessee {
         events.extend(super::allocation::released(node));
     }
     Ok(events)
