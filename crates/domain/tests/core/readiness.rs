@@ -60,6 +60,19 @@ fn network_boot_needs_a_ramdisk_and_an_identifying_port() {
     assert_eq!(agent_problem(&world, NONE), None);
 }
 
+#[test]
+fn kernel_arguments_that_a_boot_script_cannot_hold_are_found_before_the_boot() {
+    let mut world = World::with_ipmi();
+    add_port(&mut world, 1, "3c:ec:ef:00:00:0a");
+    for (text, is_valid) in [("%default% quiet", true), ("a\nshell", false), ("a || b", false)] {
+        let key = "kernel_append_params".to_owned();
+        world.update(FieldChange::DriverInfoKey(key, Some(json!(text)))).unwrap();
+        let problem = check_agent(&world.state, world.node(), Some(ALL)).err();
+        let names_key = problem.map(|it| it.message.contains("driver_info.kernel_append_params"));
+        assert_eq!(names_key, (!is_valid).then_some(true), "{text}");
+    }
+}
+
 fn set_external_boot_server(world: &mut World, value: serde_json::Value) {
     let key = "external_boot_server".to_owned();
     world.update(FieldChange::DriverInfoKey(key, Some(value))).unwrap();

@@ -15,9 +15,9 @@ use crate::model::cleaning::CLEAR_TPM;
 use crate::model::ids::PlanId;
 use crate::model::node::{
     Architecture, BootInterface, BootRequest, DeployInterface, DeploymentSpec, DiskHints,
-    DiskPolicy, HardwareType, Node, Plan, PlanKind, Step, StepKind, VolumeRequest,
+    DiskPolicy, HardwareType, KernelArguments, Node, Plan, PlanKind, Step, StepKind, VolumeRequest,
 };
-use crate::model::{FeatureLevel, Problem, Reason};
+use crate::model::{FeatureLevel, Invalid, Problem, Reason};
 use crate::queries::lookup;
 
 /// The deploy ramdisks that a conductor has for nodes that specify none.
@@ -58,6 +58,7 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
     node.spec.fast_track()?;
     node.spec.disk_wait()?;
     node.spec.has_external_boot_server()?;
+    check_kernel_arguments(node)?;
     if let Some(remedy) = ramdisks.and_then(|ramdisks| missing_ramdisk(node, ramdisks)) {
         let message = format!("there is no deploy ramdisk for this node: {remedy}");
         return Err(Problem { reason: Reason::NoDeployRamdisk, message });
@@ -85,6 +86,15 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
     let message = "the node has no port, so its agent could not be identified: add one of the machine's MAC \
                    addresses with `bessemer port create`";
     Err(Problem { reason: Reason::NodeNotIdentifiable, message: message.to_owned() })
+}
+
+/// Only a conductor's boot script has the node's own arguments.
+fn check_kernel_arguments(node: &Node) -> Result<(), Invalid> {
+    let is_used = node.spec.boot_interface() == BootInterface::Ipxe && !boots_externally(node);
+    let given = node.spec.driver_info.get("kernel_append_params").and_then(|it| it.as_str());
+    let parsed = given.filter(|_| is_used).unwrap_or_default().parse::<KernelArguments>();
+    let field = "driver_info.kernel_append_params".to_owned();
+    parsed.map(drop).map_err(|invalid| Invalid { field, ..invalid })
 }
 
 /// Checks the properties that control which disks an agent may modify.
