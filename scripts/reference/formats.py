@@ -21,7 +21,12 @@ FORMATS = [
     ("Feature level", "the commands and events in use", "crates/domain/src/model/feature.rs", ["SUPPORTED"]),
     ("Backup", "the event history and the state", "crates/ledger/src/backup/mod.rs", ["FORMAT", "VERSION"]),
     ("Pack manifest", "the chunks of a prepared image", "crates/image/src/pack/manifest.rs", ["MAGIC", "VERSION"]),
-    ("Image cache entry", "an image's source and digests", "services/image-cache/src/catalogue.rs", ["ENTRY_VERSION"]),
+    (
+        "Image cache entry",
+        "an image's source and digests",
+        "services/image-cache/src/catalogue/entry.rs",
+        ["ENTRY_VERSION"],
+    ),
     ("Upload", "the bytes of an uploaded file, unchanged", "services/image-cache/src/uploads.rs", []),
     ("Sealed secret", "an encrypted node secret", "crates/secrets/src/seal.rs", ["PREFIX"]),
     ("Key ring file", "the keys that seal secrets", "crates/secrets/src/keys.rs", ["FORMAT"]),
