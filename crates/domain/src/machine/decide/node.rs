@@ -66,20 +66,16 @@ pub(super) fn make_available(node: &Node) -> Decision {
     Ok(vec![(Subject::Node(node.id), change)])
 }
 
-/// The keys of `instance_info` that the next owner must not use.
-const OWNERS_SECRETS: [&str; 2] = ["configdrive", "image_pull_secret"];
-
 pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Decision {
     let mut name = node.name.clone();
     let mut spec = NodeSpec::clone(&node.spec);
     let ends_lease =
         state.feature_level >= FeatureLevel::BINDS_ORDERS && ends_unused_lease(node, changes);
-    let ends_ownership = ends_unused_ownership(state, node, changes);
-    if ends_lease {
+    let departed = departed(state, node, changes);
+    let is_unused = node.deployment.is_none();
+    if ends_lease || (is_unused && !departed.is_empty()) {
         spec.instance_info.clear();
         spec.instance_name.clear();
-    } else if ends_ownership {
-        spec.instance_info.retain(|key, _| !OWNERS_SECRETS.contains(&key.as_str()));
     }
     for change in changes {
         change.apply(&mut name, &mut spec);
@@ -105,13 +101,13 @@ pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Dec
             verb: "update of driver, driver_info or conductor_group".to_owned(),
         });
     }
-    let stays_as_lessee = ends_ownership && spec.lessee == node.spec.owner;
+
     let mut events =
         vec![(Subject::Node(node.id), Event::NodeUpdated { name, spec: Arc::new(spec) })];
-    let allocation = node.allocation.and_then(|id| state.allocation(id));
-    let is_tenants = allocation.is_some_and(|it| it.spec.owner == node.spec.tenant());
-
-    if (ends_lease || ends_ownership) && is_tenants && !stays_as_lessee {
+    let holder = node.allocation.and_then(|id| state.allocation(id)).map(|it| &it.spec.owner);
+    if holder.is_some_and(|it| {
+        (ends_lease && *it == node.spec.lessee) || (is_unused && departed.contains(it))
+    }) {
         events.extend(super::allocation::released(node));
     }
     Ok(events)
@@ -126,15 +122,18 @@ fn ends_unused_lease(node: &Node, changes: &[FieldChange]) -> bool {
     is_changed && !lessee.is_empty() && node.deployment.is_none()
 }
 
-/// Whether the changes take an undeployed node without a lessee from its owner, from feature
-/// level 7.
-fn ends_unused_ownership(state: &State, node: &Node, changes: &[FieldChange]) -> bool {
-    let owner = &node.spec.owner;
-    state.feature_level >= FeatureLevel::ISOLATES_TENANTS
-        && changes.iter().any(|it| matches!(it, FieldChange::Owner(new) if new != owner))
-        && !owner.is_empty()
-        && node.spec.lessee.is_empty()
-        && node.deployment.is_none()
+/// From feature level 7, the projects that lose the node by the changes.
+fn departed(state: &State, node: &Node, changes: &[FieldChange]) -> Vec<String> {
+    let mut projects = NodeSpec {
+        owner: node.spec.owner.clone(),
+        lessee: node.spec.lessee.clone(),
+        ..NodeSpec::default()
+    };
+    let is_project =
+        |it: &&FieldChange| matches!(it, FieldChange::Owner(_) | FieldChange::Lessee(_));
+    changes.iter().filter(is_project).for_each(|change| change.apply(&mut None, &mut projects));
+    let isolates = state.feature_level >= FeatureLevel::ISOLATES_TENANTS;
+    node.spec.departed(&projects).filter(|_| isolates).map(str::to_owned).collect()
 }
 
 /// Ironic's rule: a node in a stable state can be deleted if it has no deployment or is in

@@ -46,9 +46,9 @@ pub(super) fn fold(node: &mut Node, hold: Option<&Hold>, change: &NodeChange<'_>
                 node.management.free_drive(at);
             }
         }
-        // A medium ends with its tenant, because a node can become available without a plan.
+        // A medium ends with its project, because a node can become available without a plan.
         Event::NodeUpdated { spec, .. } if change.level >= FeatureLevel::ISOLATES_TENANTS => {
-            let has_left = !["", &spec.owner, &spec.lessee].contains(&node.spec.tenant());
+            let has_left = node.spec.departed(spec).next().is_some();
             if has_left && node.deployment.is_none() && node.management.has_medium() {
                 node.management.free_drive(at);
             }

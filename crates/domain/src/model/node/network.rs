@@ -35,6 +35,12 @@ impl NodeSpec {
         if self.lessee.is_empty() { &self.owner } else { &self.lessee }
     }
 
+    /// The projects that are neither owner nor lessee in `new`, and were one of them before.
+    pub(crate) fn departed<'a>(&'a self, new: &'a Self) -> impl Iterator<Item = &'a str> {
+        let projects = [self.owner.as_str(), self.lessee.as_str()].into_iter();
+        projects.filter(|it| !["", &new.owner, &new.lessee].contains(it))
+    }
+
     /// Tenant separation requires a machine that can be powered off.
     pub(crate) fn check_network_interface(&self) -> Result<(), Invalid> {
         let obstacle = if self.disable_power_off {

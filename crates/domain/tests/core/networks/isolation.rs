@@ -13,6 +13,16 @@ fn own(world: &mut World, project: &str) -> Outcome {
 }
 
 /// Adds a node on which its owner `site` has deployed a system.
+fn set_medium(world: &mut World, url: Option<&str>) {
+    let change = ManagementChange::VirtualMedia(url.map(str::to_owned));
+    world.expect(CommandBody::SetManagement {
+        node: world.subject,
+        expected_version: None,
+        change,
+    });
+    world.settle();
+}
+
 fn add_owners_system(world: &mut World, number: u8, vlan: u16) {
     add_available(world, number, "", vlan);
     own(world, "site").unwrap();
@@ -197,10 +207,7 @@ fn medium_of_a_tenant_closes_the_machine_until_it_is_cleaned() {
         let mut world = World::available().upgraded();
         world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
         world.update(give("red".to_owned())).unwrap();
-        let change = ManagementChange::VirtualMedia(Some("http://red/live.iso".to_owned()));
-        let node = world.subject;
-        world.expect(CommandBody::SetManagement { node, expected_version: None, change });
-        world.settle();
+        set_medium(&mut world, Some("http://red/live.iso"));
         world.update(give("blue".to_owned())).unwrap();
         crate::standby::stage(&mut world, deployment()).unwrap();
         world.settle();
@@ -235,14 +242,27 @@ fn medium_of_an_unused_node_is_detached_when_its_tenant_loses_the_node() {
 }
 
 #[test]
-fn new_owner_does_not_inherit_the_secrets_of_the_instance_info() {
-    let mut world = World::available().upgraded();
-    own(&mut world, "red").unwrap();
-    for key in ["configdrive", "image_pull_secret", "image_source"] {
-        world.update(FieldChange::InstanceInfoKey(key.to_owned(), Some("text".into()))).unwrap();
+fn former_owner_leaves_nothing_on_an_unused_node_even_during_a_lease() {
+    for lessee in ["", "red"] {
+        let mut world = site();
+        add_node(&mut world, 1, "neutron", Some("p1"));
+        run(&mut world, ProvisionVerb::Provide);
+        world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
+        own(&mut world, "blue").unwrap();
+        assert!(allocate(&mut world, 1));
+        lease(&mut world, lessee);
+        let key = "bootc_authorized_keys".to_owned();
+        world.update(FieldChange::InstanceInfoKey(key, Some("blue's key".into()))).unwrap();
+        vifs::attach(&mut world, "blues-vif").unwrap();
+        set_medium(&mut world, Some("http://blue/live.iso"));
+
+        own(&mut world, "green").unwrap();
+        world.settle();
+        let node = world.node();
+        assert!(node.spec.instance_info.is_empty(), "{lessee}");
+        assert_eq!((node.allocation, &node.management.virtual_media), (None, &None), "{lessee}");
+        assert_eq!(world.state.attachment(node.id).vifs, [], "{lessee}");
     }
-    own(&mut world, "blue").unwrap();
-    assert_eq!(world.node().spec.instance_info.keys().collect::<Vec<_>>(), ["image_source"]);
 }
 
 #[test]
