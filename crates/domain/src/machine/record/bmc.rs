@@ -2,13 +2,20 @@
 //! boot settings and health in `machine`.
 
 use super::NodeChange;
+use super::tenancy::Tenancy;
 use crate::machine::{Event, Hold};
 use crate::model::FeatureLevel;
 use crate::model::node::{
-    BootChangeCause, ManagementChange, ManagementRequest, Node, PlanKind, PowerRequest, PowerTarget,
+    BootChangeCause, ManagementChange, ManagementRequest, Node, PlanKind, PowerRequest,
+    PowerTarget, ProvisionState,
 };
 
-pub(super) fn fold(node: &mut Node, hold: Option<&Hold>, change: &NodeChange<'_>) {
+pub(super) fn fold(
+    node: &mut Node,
+    hold: Option<&Hold>,
+    tenancy: &Tenancy,
+    change: &NodeChange<'_>,
+) {
     let at = change.at();
     node.power.state = change.power_state().or(node.power.state);
     match change.event() {
@@ -52,6 +59,12 @@ pub(super) fn fold(node: &mut Node, hold: Option<&Hold>, change: &NodeChange<'_>
             if has_left && node.deployment.is_none() && node.management.has_medium() {
                 node.management.free_drive(at);
             }
+        }
+        // An earlier detach may have failed.
+        Event::ProvisionStateChanged { to: ProvisionState::Available, .. }
+            if tenancy.uncleaned.is_some() && node.management.has_medium() =>
+        {
+            node.management.free_drive(at);
         }
         Event::HoldReleased { resume: false } if hold.is_some_and(|hold| hold.has_work) => {
             node.power.request = None;

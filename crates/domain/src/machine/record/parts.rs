@@ -76,7 +76,7 @@ impl Parts {
         self.disks.fold(node, change);
         self.agent.fold(node, self.hold.as_ref(), &mut self.warnings, change);
         faults::fold(node, change);
-        bmc::fold(node, self.hold.as_ref(), change);
+        bmc::fold(node, self.hold.as_ref(), &self.tenancy, change);
         super::power::fold(&mut self.is_power_from_backup, change);
         self.identity.fold(node, change);
         network::fold(&mut self.network, node, change);

@@ -43,6 +43,9 @@ pub(crate) struct Tenancy {
     /// From feature level 7, the last event that has taken the node from an owner.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) owner_changed_at: Option<Revision>,
+    /// From feature level 7, whether the unused machine has had a medium since it was provided.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_had_medium: bool,
 }
 
 impl Tenancy {
@@ -62,8 +65,10 @@ impl Tenancy {
             Event::NodeReturned {} => node.allocation = None,
             Event::NodeUpdated { spec, .. } => {
                 let has_new_owner = isolates && spec.owner != node.spec.owner;
-                let has_used_it = node.spec.lessee.is_empty()
-                    && (node.machine.staged.is_some() || node.management.virtual_media.is_some());
+                let has_used_it = self.has_had_medium
+                    || (node.spec.lessee.is_empty()
+                        && (node.machine.staged.is_some()
+                            || node.management.virtual_media.is_some()));
                 if spec.lessee != node.spec.lessee
                     || (has_new_owner && (has_used_it || self.is_owners(node, previous)))
                 {
@@ -90,10 +95,11 @@ impl Tenancy {
                     self.note_uncleaned(user, isolates);
                 }
             }
-            // A medium can boot the lessee's code without a deployment.
+            // A medium can boot a project's code without a deployment.
             Event::ManagementRequested {
                 change: ManagementChange::VirtualMedia(Some(_)), ..
             } if isolates && node.deployment.is_none() => {
+                self.has_had_medium |= !node.spec.tenant().is_empty();
                 self.note_uncleaned(node.spec.lessee.clone(), isolates);
             }
             Event::DeploymentCleared {} => {
@@ -111,10 +117,14 @@ impl Tenancy {
                 // Staging passes through `cleaning` without erasing the disks.
                 let is_staging = *from != ProvisionState::Manageable
                     && node.plan.as_ref().is_some_and(|it| it.kind == PlanKind::Stage);
-                if isolates && is_staging {
+                let keeps_medium = node.deployment.is_none()
+                    && self.uncleaned.is_some()
+                    && node.management.virtual_media.is_some();
+                if isolates && (is_staging || keeps_medium) {
                     return;
                 }
                 self.uncleaned = None;
+                self.has_had_medium = false;
                 self.before_owner.retain(|user| self.deployments.values().any(|it| it == user));
             }
             _ => {}
@@ -181,6 +191,7 @@ impl Tenancy {
             uncleaned: self.uncleaned.take(),
             before_owner: std::mem::take(&mut self.before_owner),
             owner_changed_at: self.owner_changed_at,
+            has_had_medium: self.has_had_medium,
         };
     }
 }

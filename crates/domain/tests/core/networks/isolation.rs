@@ -208,6 +208,7 @@ fn medium_of_a_tenant_closes_the_machine_until_it_is_cleaned() {
         world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
         world.update(give("red".to_owned())).unwrap();
         set_medium(&mut world, Some("http://red/live.iso"));
+        set_medium(&mut world, None);
         world.update(give("blue".to_owned())).unwrap();
         crate::standby::stage(&mut world, deployment()).unwrap();
         world.settle();
@@ -238,6 +239,34 @@ fn medium_of_an_unused_node_is_detached_when_its_tenant_loses_the_node() {
             world.node().management.requests.iter().map(|it| &it.change).collect();
         let medium = (!is_detached).then(|| url.clone());
         assert_eq!(pending, [&ManagementChange::VirtualMedia(medium)], "{then:?}");
+    }
+}
+
+#[test]
+fn provide_without_cleaning_stops_a_tenants_medium_and_opens_only_once_that_is_detached() {
+    let may_open = |world: &World| check_console(Some("blue"), &world.state, world.node()).is_ok();
+    let mut world = World::available().upgraded();
+    world.update(FieldChange::AutomatedClean(Some(false))).unwrap();
+    lease(&mut world, "red");
+    set_medium(&mut world, Some("http://red/live.iso"));
+    lease(&mut world, "blue");
+    assert!(world.node().claim.is_some() || world.work());
+    let node = world.node();
+    let report = CommandBody::ReportManagement {
+        node: node.id,
+        epoch: node.epoch(),
+        request: Box::new(node.management.requests[0].clone()),
+        failure: Some("the BMC refuses".to_owned()),
+    };
+    world.expect(report);
+
+    for is_open in [false, true] {
+        world.verb(ProvisionVerb::Manage).unwrap();
+        world.verb(ProvisionVerb::Provide).unwrap();
+        let power = world.node().power.request.as_ref().map(|it| it.target);
+        assert_eq!((power, may_open(&world)), (Some(PowerTarget::Off), is_open));
+        world.settle();
+        assert_eq!(world.node().management.virtual_media, None);
     }
 }
 
