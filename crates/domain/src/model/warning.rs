@@ -26,4 +26,6 @@ pub enum Topic {
     UncleanedDisks,
     /// The machine may boot another system than the deployed one.
     Boot,
+    /// The owner's project has chosen the deploy ramdisk.
+    Ramdisk,
 }

@@ -116,6 +116,21 @@ fn owner_needs_a_grant_to_choose_the_deploy_ramdisk() {
 }
 
 #[test]
+fn only_a_deploy_ramdisk_that_the_owner_has_chosen_ends_with_the_ownership() {
+    for (project, is_kept) in [(Some("site"), false), (None, true)] {
+        let mut world = leased();
+        let key = "deploy_iso".to_owned();
+        let changes = vec![FieldChange::DriverInfoKey(key.clone(), Some("http://site/a".into()))];
+        let body = CommandBody::UpdateNode { node: world.subject, expected_version: None, changes };
+        world.expect(body.for_project(project, world.state.feature_level()));
+        assert_eq!(world.state.warnings(world.subject).is_empty(), is_kept);
+        world.update(FieldChange::Owner("blue".to_owned())).unwrap();
+        assert_eq!(world.node().spec.driver_info.contains_key(&key), is_kept);
+        assert!(world.state.warnings(world.subject).is_empty());
+    }
+}
+
+#[test]
 fn malformed_grant_is_refused_by_name() {
     for (key, value) in [
         ("deploy_interfaces", "bootc"),

@@ -28,7 +28,7 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         }
         Body::MakeAvailable { node } => node::make_available(known(state, *node)?),
         Body::UpdateNode { node, expected_version, changes } => {
-            node::update(state, versioned(state, *node, *expected_version)?, changes)
+            node::update(state, versioned(state, *node, *expected_version)?, changes, terms)
         }
         Body::DeleteNode { node, expected_version } => {
             node::delete(state, versioned(state, *node, *expected_version)?)

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use super::decision::Decision;
 use super::rules;
+use crate::machine::rules::grants::RAMDISK_KEYS;
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{NodeId, NodeName, PortId};
 use crate::model::node::{FieldChange, Node, NodeSpec, ProvisionState, StepStatus, Trigger};
+use crate::model::order::Terms;
 use crate::model::port::{MacAddress, PortSpec};
-use crate::model::{FeatureLevel, HAS_ALLOCATION, Invalid, Rejection, Timestamp};
+use crate::model::{FeatureLevel, HAS_ALLOCATION, Invalid, Rejection, Timestamp, Topic};
 
 pub(super) fn create(
     state: &State,
@@ -66,7 +68,16 @@ pub(super) fn make_available(node: &Node) -> Decision {
     Ok(vec![(Subject::Node(node.id), change)])
 }
 
-pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Decision {
+/// Events store the text.
+const OWNERS_RAMDISK: &str = "the node's owner has chosen the deploy ramdisk or its arguments in \
+                              driver_info; those keys are removed when the owner changes";
+
+pub(super) fn update(
+    state: &State,
+    node: &Node,
+    changes: &[FieldChange],
+    terms: &Terms,
+) -> Decision {
     let mut name = node.name.clone();
     let mut spec = NodeSpec::clone(&node.spec);
     let ends_lease =
@@ -76,6 +87,14 @@ pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Dec
     if ends_lease || (is_unused && !departed.is_empty()) {
         spec.instance_info.clear();
         spec.instance_name.clear();
+    }
+    let has_owners_ramdisk = state.parts(node.id).warnings.contains_key(&Topic::Ramdisk);
+    let loses_ramdisk = has_owners_ramdisk
+        && changes
+            .iter()
+            .any(|it| matches!(it, FieldChange::Owner(new) if *new != node.spec.owner));
+    if loses_ramdisk {
+        spec.driver_info.retain(|key, _| !RAMDISK_KEYS.contains(&key.as_str()));
     }
     for change in changes {
         change.apply(&mut name, &mut spec);
@@ -102,8 +121,18 @@ pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Dec
         });
     }
 
+    let is_chosen = terms.project.is_some() && has_new_ramdisk(&node.spec, &spec);
+    let has_ramdisk = RAMDISK_KEYS.iter().any(|key| spec.driver_info.contains_key(*key));
+    let is_owners = is_chosen || (has_owners_ramdisk && has_ramdisk && !loses_ramdisk);
     let mut events =
         vec![(Subject::Node(node.id), Event::NodeUpdated { name, spec: Arc::new(spec) })];
+    if is_owners != has_owners_ramdisk {
+        let message = is_owners.then(|| OWNERS_RAMDISK.to_owned());
+        events.push((
+            Subject::Node(node.id),
+            Event::WarningChanged { topic: Topic::Ramdisk, message },
+        ));
+    }
     let holder = node.allocation.and_then(|id| state.allocation(id)).map(|it| &it.spec.owner);
     if holder.is_some_and(|it| {
         (ends_lease && *it == node.spec.lessee) || (is_unused && departed.contains(it))
@@ -111,6 +140,12 @@ pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Dec
         events.extend(super::allocation::released(node));
     }
     Ok(events)
+}
+
+fn has_new_ramdisk(old: &NodeSpec, new: &NodeSpec) -> bool {
+    RAMDISK_KEYS.into_iter().any(|key| {
+        new.driver_info.get(key).is_some_and(|value| old.driver_info.get(key) != Some(value))
+    })
 }
 
 /// Whether the changes end the lease of an undeployed node. The next lessee must not inherit its

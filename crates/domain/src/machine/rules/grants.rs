@@ -25,6 +25,16 @@ impl Risk {
     }
 }
 
+/// The keys of `driver_info` that decide which code the machine boots as its agent.
+pub(crate) const RAMDISK_KEYS: [&str; 6] = [
+    "deploy_iso",
+    "deploy_kernel",
+    "deploy_ramdisk",
+    "external_http_url",
+    "kernel_append_params",
+    "redfish_deploy_iso",
+];
+
 /// The steps that the agent brings along. They stress or erase the machine, or write to its disks.
 const OPEN_AGENT_STEPS: [&str; 7] = [
     "burnin_cpu",

@@ -58,14 +58,16 @@ fn has_same_sources(new: &DeploymentSpec, old: &DeploymentSpec) -> bool {
 }
 
 impl CommandBody {
-    /// The command as a project gives it. An order then records that project, from feature level 7.
+    /// The command as a project gives it. From feature level 7, an order or an update then has
+    /// that project.
     #[must_use]
     pub fn for_project(self, project: Option<&str>, level: FeatureLevel) -> Self {
         let is_order = matches!(
             self.order(),
             Self::Provision { .. } | Self::ProvideAndDeploy { .. } | Self::StageImage { .. }
         );
-        if !is_order || project.is_none() || level < FeatureLevel::ISOLATES_TENANTS {
+        let is_update = matches!(self, Self::UpdateNode { .. });
+        if !(is_order || is_update) || project.is_none() || level < FeatureLevel::ISOLATES_TENANTS {
             return self;
         }
         let (order, mut terms) = if let Self::WithTerms { order, terms } = self {

@@ -3,23 +3,15 @@
 use uuid::Uuid;
 
 use super::{Refusal, denied};
-use crate::machine::rules::grants::{Risk, is_in_template, risk_of_interface, risk_of_step};
+use crate::machine::rules::grants::{
+    RAMDISK_KEYS, Risk, is_in_template, risk_of_interface, risk_of_step,
+};
 use crate::machine::{CommandBody, ProvisionVerb, State};
 use crate::model::ids::PlanId;
 use crate::model::node::{DeploymentSpec, Node, NodeSpec, Plan, Step};
 use crate::model::order::Terms;
 use crate::model::site::grants::DEPLOY_RAMDISK;
 use crate::model::site::settings::{Key, PROJECT_INTERFACES, PROJECT_STEPS};
-
-/// The keys of `driver_info` that decide which code the machine boots as its agent.
-const RAMDISK_KEYS: [&str; 6] = [
-    "deploy_iso",
-    "deploy_kernel",
-    "deploy_ramdisk",
-    "external_http_url",
-    "kernel_append_params",
-    "redfish_deploy_iso",
-];
 
 /// A project's request for a node.
 struct Request<'a> {
