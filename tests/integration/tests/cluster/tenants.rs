@@ -193,6 +193,29 @@ async fn revocation_ends_the_tokens_console_and_streams() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rest_history_begins_with_the_ownership() {
+    let cluster = start().await;
+    admin(&cluster, "node set n --owner red");
+    let url = format!("{}/v1/nodes/n/history", cluster.rest_url(1).unwrap());
+    let [red, blue] = ["red", "blue"].map(|name| {
+        let config = cluster.pki.as_ref().unwrap().issue("operator", name, &["--project", name]);
+        let tls = config.unwrap().client(None).unwrap().http_client().unwrap();
+        reqwest::Client::builder().tls_backend_preconfigured(tls).build().unwrap()
+    });
+    let entries_for = async |http: &reqwest::Client| {
+        let request = http.get(&url).header("x-openstack-ironic-api-version", "1.78");
+        let text = request.send().await.unwrap().text().await.unwrap();
+        let list: serde_json::Value = serde_json::from_str(&text).unwrap();
+        list["history"].as_array().expect(&text).len()
+    };
+    assert!(entries_for(&red).await > 0);
+    admin(&cluster, "node set n --owner blue");
+    assert_eq!(entries_for(&blue).await, 0);
+    admin(&cluster, "node manage n");
+    assert_eq!(entries_for(&blue).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn new_owner_reads_nothing_of_the_earlier_owners_deployment() {
     let cluster = start().await;
     admin(&cluster, "node set n --owner red");

@@ -67,22 +67,35 @@ impl ProjectEvents {
 
     /// Whether the caller may read the event, by the node's owner and lessee as they are now.
     pub(crate) fn shows(&mut self, event: &v1::Event) -> Result<bool, Failure> {
-        let project @ Some(_) = self.project.as_deref() else { return Ok(true) };
+        if self.project.is_none() {
+            return Ok(true);
+        }
         let Ok(Subject::Node(id)) = event.subject.parse() else { return Ok(false) };
+        self.shows_of_node(id, &event.r#type, Revision(event.revision))
+    }
+
+    /// [`Self::shows`] for a node's event of this type.
+    pub(crate) fn shows_of_node(
+        &mut self,
+        id: NodeId,
+        kind: &str,
+        revision: Revision,
+    ) -> Result<bool, Failure> {
+        let project @ Some(_) = self.project.as_deref() else { return Ok(true) };
         let lease_version = self.ledger.look(|state| {
             let node = state.node(id).filter(|node| is_seen(project, node))?;
             let view = View::new(project, state, node);
-            if view.is_partial() && !LESSEE_TYPES.contains(&event.r#type.as_str()) {
+            if view.is_partial() && !LESSEE_TYPES.contains(&kind) {
                 return None;
             }
             let is_leased = is_lessee(project, node);
-            (is_leased || !view.is_of_earlier_owner(Revision(event.revision)))
+            (is_leased || !view.is_of_earlier_owner(revision))
                 .then_some(is_leased.then_some(node.version))
         });
         match lease_version {
             None => Ok(false),
             Some(None) => Ok(true),
-            Some(Some(version)) => Ok(event.revision >= self.lease_start(id, version)?),
+            Some(Some(version)) => Ok(revision.0 >= self.lease_start(id, version)?),
         }
     }
 

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::reference;
 use crate::operations::api::Freshness;
 use crate::operations::ledger_error;
-use crate::operations::project::check_owner;
+use crate::operations::project::{ProjectEvents, check_owner};
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;
@@ -62,8 +62,8 @@ pub(in crate::rest) async fn list(
         }
     }
     query.finish()?;
-    let node = known(&rest, &asked, &node).await?;
-    let mut entries = entries(&rest.api.ledger, node)?;
+    let (node, events) = known(&rest, &asked, &node).await?;
+    let mut entries = entries(&rest.api.ledger, node, events)?;
     if descending {
         entries.reverse();
     }
@@ -98,14 +98,14 @@ pub(in crate::rest) async fn show(
     asked: Asked,
     Path((node, entry)): Path<(String, String)>,
 ) -> Result<Response, Fault> {
-    let node = known(&rest, &asked, &node).await?;
-    let entries = entries(&rest.api.ledger, node)?;
+    let (node, events) = known(&rest, &asked, &node).await?;
+    let entries = entries(&rest.api.ledger, node, events)?;
     let found = entries.iter().find(|it| it.id().to_string() == entry.to_ascii_lowercase());
     let missing = || Fault::not_found(format!("history of node {node} has no entry `{entry}`"));
     Ok(answer::ok(&found.ok_or_else(missing)?.show(&asked, true)))
 }
 
-async fn known(rest: &Shared, asked: &Asked, node: &str) -> Result<NodeId, Fault> {
+async fn known(rest: &Shared, asked: &Asked, node: &str) -> Result<(NodeId, ProjectEvents), Fault> {
     if asked.version.0 < SINCE {
         return Err(Fault::not_found(format!("histories need version 1.{SINCE} of the API")));
     }
@@ -113,7 +113,7 @@ async fn known(rest: &Shared, asked: &Asked, node: &str) -> Result<NodeId, Fault
     let state = rest.api.state(Freshness::Latest).await?;
     let node = node.find(&state)?;
     check_owner(asked.project(), "read the history of", node)?;
-    Ok(node.id)
+    Ok((node.id, ProjectEvents::try_new(asked.project(), &rest.api.ledger, &state, None)?))
 }
 
 /// Something that has happened.
@@ -126,7 +126,7 @@ struct Entry {
 }
 
 /// The node's events of the kinds that are shown, oldest first.
-fn entries(ledger: &Ledger, node: NodeId) -> Result<Vec<Entry>, Fault> {
+fn entries(ledger: &Ledger, node: NodeId, mut events: ProjectEvents) -> Result<Vec<Entry>, Fault> {
     let mut entries = Vec::new();
     let mut sequence = 0;
     loop {
@@ -140,7 +140,9 @@ fn entries(ledger: &Ledger, node: NodeId) -> Result<Vec<Entry>, Fault> {
             sequence = record.get("sequence").and_then(Value::as_u64).unwrap_or(u64::MAX);
             let kind = record["event"]["type"].as_str().unwrap_or_default().to_owned();
             let severity = KINDS.iter().find(|(name, _)| *name == kind).map(|(_, it)| *it);
-            if let Some(severity) = severity {
+            if let Some(severity) = severity
+                && events.shows_of_node(node, &kind, stored.revision)?
+            {
                 entries.push(Entry { node, sequence, severity, kind, record });
             }
         }
