@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::machine::State;
 use crate::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
-use crate::model::node::{Node, Step, StepStatus};
+use crate::model::node::{ManagementChange, Node, Step, StepStatus};
 use crate::process::admission::{AdmissionQueue, ConcurrencyLimits, QueuePosition, SlotRequest};
 use crate::queries::effects::{Effect, effect};
 
@@ -104,7 +104,8 @@ impl Workload {
         let (has_slot, next) = self.admission.ask(id, slot_request(node, wanted.as_ref()));
         let wanted = wanted.filter(|effect| has_slot || !matches!(effect, Effect::RunStep { .. }));
         let mut difference = Difference { next, ..Difference::default() };
-        if self.running.get(&id).map(|(_, effect)| effect) == wanted.as_ref() {
+        let running = self.running.get(&id).map(|(_, effect)| effect);
+        if running == wanted.as_ref() || awaits_attach(running, wanted.as_ref()) {
             return difference;
         }
         if let Some((run, stopped)) = self.running.remove(&id) {
@@ -134,6 +135,14 @@ impl Workload {
         }
         is_current
     }
+}
+
+/// Whether a request must wait for the attach that it has replaced. A BMC goes on inserting a
+/// medium after its client has gone, and shows an empty drive until then.
+fn awaits_attach(running: Option<&Effect>, wanted: Option<&Effect>) -> bool {
+    let Some(Effect::SetManagement { epoch, request }) = running else { return false };
+    matches!(request.change, ManagementChange::VirtualMedia(Some(_)))
+        && matches!(wanted, Some(Effect::SetManagement { epoch: next, .. }) if next == epoch)
 }
 
 /// The node's slot request, if it needs one. A power change in the middle of a plan does not

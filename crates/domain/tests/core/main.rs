@@ -53,4 +53,5 @@ mod surveys;
 mod templates;
 mod url_secrets;
 mod volumes;
+mod workload;
 mod world;

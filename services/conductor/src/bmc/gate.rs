@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bessemer_domain::State;
 use bessemer_domain::model::ids::{ConductorId, NodeId, PlanId};
-use bessemer_domain::model::node::{BootMode, JsonMap, Node, NodeSpec, StepStatus};
+use bessemer_domain::model::node::{
+    BootMode, JsonMap, ManagementRequest, Node, NodeSpec, StepStatus,
+};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::url_secrets::UrlSecrets;
 use bessemer_domain::queries::network::{check_start, may_start_agent};
@@ -51,6 +53,12 @@ pub(crate) struct Gate {
 impl Gate {
     pub(crate) fn new(cluster: Cluster, drivers: Arc<dyn Drivers>) -> Self {
         Self { cluster, drivers }
+    }
+
+    /// Whether no later request has replaced this one.
+    pub(super) fn is_pending(&self, node: NodeId, request: &ManagementRequest) -> bool {
+        let has_it = |node: &Node| node.management.requests.contains(request);
+        self.cluster.replica.look(|state| state.node(node).is_some_and(has_it))
     }
 
     /// The node's BMC, for requests under the claim with `epoch`.

@@ -30,7 +30,10 @@ pub(crate) async fn carry_out(
     let mut backoff = retry::backoff();
     while let Err(error) = order(gate, node, epoch, &request.change).await {
         let trouble = format!("could not {}: {}", request.change, masked(&chain(&error)));
-        if !error.is_retryable() || Timestamp::from(SystemTime::now()) >= request.until {
+        if !error.is_retryable()
+            || !gate.is_pending(node, request)
+            || Timestamp::from(SystemTime::now()) >= request.until
+        {
             return Err(trouble);
         }
         tracing::warn!(node.id = %node, error = trouble, "trying again");
