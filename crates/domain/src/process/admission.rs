@@ -4,7 +4,7 @@
 //! A plan holds its slot from its first step to its end. Slots are granted round-robin among node
 //! owners, so that a request for a thousand machines does not delay another owner's request for
 //! one. Each owner's nodes are served in arrival order. A plan that any conductor has already
-//! started does not wait again. No request is rejected.
+//! started does not wait again. No request is rejected. A lessee counts as its node's owner.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -164,5 +164,5 @@ fn slot_request<'a>(node: Option<&'a Node>, wanted: Option<&Effect>) -> Option<S
         return None;
     }
     let is_begun = index > 0 || planned.status != StepStatus::Pending;
-    Some(SlotRequest { plan: plan.id, kind: plan.kind, owner: &node.spec.owner, is_begun })
+    Some(SlotRequest { plan: plan.id, kind: plan.kind, owner: node.spec.tenant(), is_begun })
 }
