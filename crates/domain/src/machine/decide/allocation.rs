@@ -27,6 +27,8 @@ pub(super) fn create(
         let spec = Box::new(spec.clone());
         (Subject::Allocation(id), Event::AllocationCreated { spec, outcome })
     };
+    let failed =
+        |reason| created(AllocationOutcome::Error(cleaning_reason(state, spec).unwrap_or(reason)));
     let chosen = match backfill {
         Some(node) => Some(check_backfill(known(state, node)?, spec)?),
         None => choose(state, spec, own_nodes_only)?,
@@ -44,9 +46,9 @@ pub(super) fn create(
                  that is `available`, not in maintenance, not allocated and not leased to another",
                 spec.resource_class
             );
-            vec![created(AllocationOutcome::Error(reason))]
+            vec![failed(reason)]
         }
-        None => vec![created(AllocationOutcome::Error(no_match_reason(state, spec)))],
+        None => vec![failed(no_match_reason(state, spec))],
     })
 }
 
@@ -194,12 +196,30 @@ fn choose<'a>(
 }
 
 fn fits(state: &State, node: &Node, spec: &AllocationSpec) -> bool {
+    matches(state, node, spec) && !state.is_uncleaned_for(node, &spec.owner)
+}
+
+/// Names a node of the allocation's project that lacks only a cleaning.
+fn cleaning_reason(state: &State, spec: &AllocationSpec) -> Option<String> {
+    let node = state.offered(&spec.resource_class).find(|node| {
+        state.is_uncleaned_for(node, &spec.owner)
+            && node.spec.tenant() == spec.owner
+            && (spec.candidate_nodes.is_empty() || spec.candidate_nodes.contains(&node.id))
+            && matches(state, node, spec)
+    })?;
+    Some(format!(
+        "no node fits: node {} has not been cleaned since an earlier tenant had it; manage and \
+         provide it first",
+        node.label()
+    ))
+}
+
+fn matches(state: &State, node: &Node, spec: &AllocationSpec) -> bool {
     node.is_offered()
         && !state.is_held(node.id)
         && node.spec.resource_class == spec.resource_class
         && spec.traits.is_subset(&node.spec.traits)
         && is_free_for(node, &spec.owner)
-        && !state.is_uncleaned_for(node, &spec.owner)
 }
 
 /// Whether the node has no tenant or belongs to `owner`. A lessee takes precedence over the node's

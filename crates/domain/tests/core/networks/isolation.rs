@@ -213,6 +213,8 @@ fn medium_of_a_tenant_closes_the_machine_until_it_is_cleaned() {
         crate::standby::stage(&mut world, deployment()).unwrap();
         world.settle();
         assert!(!may_open(&world) && !allocate(&mut world, 1));
+        let failed = format!("{:?}", world.events().last());
+        assert!(failed.contains("node n1 has not been cleaned"), "{failed}");
         run(&mut world, ProvisionVerb::Manage);
         run(&mut world, ProvisionVerb::Provide);
         assert!(may_open(&world) && allocate(&mut world, 2));
