@@ -207,11 +207,7 @@ fn cleaning_reason(state: &State, spec: &AllocationSpec) -> Option<String> {
             && (spec.candidate_nodes.is_empty() || spec.candidate_nodes.contains(&node.id))
             && matches(state, node, spec)
     })?;
-    Some(format!(
-        "no node fits: node {} has not been cleaned since an earlier tenant had it; manage and \
-         provide it first",
-        node.label()
-    ))
+    Some(format!("no node fits: node {} {}", node.label(), state.uncleaned_reason(node)))
 }
 
 fn matches(state: &State, node: &Node, spec: &AllocationSpec) -> bool {

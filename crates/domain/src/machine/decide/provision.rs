@@ -300,17 +300,15 @@ fn provide(
     }
     let into = change(node, Verb::Provide, to);
     if !is_cleaned(state, node) {
-        let done = Event::ProvisionStateChanged {
-            from: to,
-            to: ProvisionState::Available,
-            trigger: Trigger::Done,
-            target: None,
-        };
-        // The machine may still run what a tenant has booted from its medium.
-        let tenancy = &state.parts(node.id).tenancy;
-        let stops =
-            tenancy.has_had_medium && tenancy.uncleaned.is_some() && !node.spec.disable_power_off;
-        return Ok(stops.then(|| power_off(state)).into_iter().chain([into, done]).collect());
+        return Ok(vec![
+            into,
+            Event::ProvisionStateChanged {
+                from: to,
+                to: ProvisionState::Available,
+                trigger: Trigger::Done,
+                target: None,
+            },
+        ]);
     }
     Ok(vec![into, started(state.cleaning_plan(command.id, node))])
 }

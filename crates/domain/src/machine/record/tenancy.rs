@@ -9,7 +9,8 @@ use super::NodeChange;
 use crate::machine::Event;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{
-    DeployInterface, Deployment, ManagementChange, Node, NodeSpec, PlanKind, ProvisionState,
+    DeployInterface, Deployment, ManagementChange, Node, NodeSpec, PlanKind, PowerState,
+    ProvisionState, Step,
 };
 use crate::model::{FeatureLevel, Revision};
 
@@ -43,9 +44,12 @@ pub(crate) struct Tenancy {
     /// From feature level 7, the last event that has taken the node from an owner.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) owner_changed_at: Option<Revision>,
-    /// From feature level 7, whether the unused machine has had a medium since it was provided.
+    /// From feature level 7, whether the unused machine has had a medium while it was not leased.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) has_had_medium: bool,
+    pub(crate) is_used_by_owner: bool,
+    /// From feature level 7, whether the unused machine may still run from a tenant's medium.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) may_run_medium: bool,
 }
 
 impl Tenancy {
@@ -60,12 +64,13 @@ impl Tenancy {
         change: &NodeChange<'_>,
     ) {
         let isolates = change.level >= FeatureLevel::ISOLATES_TENANTS;
+        self.may_run_medium &= node.management.has_medium() || !is_stopped(node, change);
         match change.event() {
             Event::NodeAllocated { allocation } => node.allocation = Some(*allocation),
             Event::NodeReturned {} => node.allocation = None,
             Event::NodeUpdated { spec, .. } => {
                 let has_new_owner = isolates && spec.owner != node.spec.owner;
-                let has_used_it = self.has_had_medium
+                let has_used_it = self.is_used_by_owner
                     || (node.spec.lessee.is_empty()
                         && (node.machine.staged.is_some()
                             || node.management.virtual_media.is_some()));
@@ -99,7 +104,8 @@ impl Tenancy {
             Event::ManagementRequested {
                 change: ManagementChange::VirtualMedia(Some(_)), ..
             } if isolates && node.deployment.is_none() => {
-                self.has_had_medium |= !node.spec.tenant().is_empty();
+                self.may_run_medium |= !node.spec.tenant().is_empty();
+                self.is_used_by_owner |= node.spec.lessee.is_empty() && !node.spec.owner.is_empty();
                 self.note_uncleaned(node.spec.lessee.clone(), isolates);
             }
             Event::DeploymentCleared {} => {
@@ -117,14 +123,15 @@ impl Tenancy {
                 // Staging passes through `cleaning` without erasing the disks.
                 let is_staging = *from != ProvisionState::Manageable
                     && node.plan.as_ref().is_some_and(|it| it.kind == PlanKind::Stage);
-                let keeps_medium = node.deployment.is_none()
-                    && self.uncleaned.is_some()
-                    && node.management.virtual_media.is_some();
+                let has_medium =
+                    self.uncleaned.is_some() && node.management.virtual_media.is_some();
+                let keeps_medium = node.deployment.is_none() && (has_medium || self.may_run_medium);
                 if isolates && (is_staging || keeps_medium) {
                     return;
                 }
                 self.uncleaned = None;
-                self.has_had_medium = false;
+                self.is_used_by_owner = false;
+                self.may_run_medium = false;
                 self.before_owner.retain(|user| self.deployments.values().any(|it| it == user));
             }
             _ => {}
@@ -191,7 +198,8 @@ impl Tenancy {
             uncleaned: self.uncleaned.take(),
             before_owner: std::mem::take(&mut self.before_owner),
             owner_changed_at: self.owner_changed_at,
-            has_had_medium: self.has_had_medium,
+            is_used_by_owner: self.is_used_by_owner,
+            may_run_medium: self.may_run_medium,
         };
     }
 }
@@ -204,6 +212,13 @@ fn continues(old: &Deployment, new: &Deployment) -> bool {
     } else {
         keeps_drive(old, new)
     }
+}
+
+/// Whether the machine no longer runs what it has booted before.
+fn is_stopped(node: &Node, change: &NodeChange<'_>) -> bool {
+    let has_booted_agent = matches!(change.event(), Event::StepCompleted { .. })
+        && change.step(node).is_some_and(Step::boots_agent);
+    has_booted_agent || node.power.state == Some(PowerState::Off)
 }
 
 /// Whether a deployment writes nothing, so that the old system stays on the disks.

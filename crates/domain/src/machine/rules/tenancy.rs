@@ -4,7 +4,9 @@
 use crate::machine::State;
 use crate::machine::record::keeps_drive;
 use crate::model::json::JsonMap;
-use crate::model::node::{Deployment, Node, NodeSpec, PlanKind, StepStatus};
+use crate::model::node::{
+    Deployment, Node, NodeSpec, PlanKind, PowerState, ProvisionState, StepStatus,
+};
 
 /// The origin of a deployment that is older than the node's lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,6 +58,28 @@ impl State {
     #[must_use]
     pub fn awaits_cleaning_for_lessee(&self, node: &Node) -> bool {
         self.parts(node.id).tenancy.uncleaned.as_ref().is_some_and(|it| *it != node.spec.lessee)
+    }
+
+    /// Whether `provide` would leave the machine running from a tenant's medium.
+    pub(crate) fn needs_power_off(&self, node: &Node) -> bool {
+        self.parts(node.id).tenancy.may_run_medium
+            && node.power.state != Some(PowerState::Off)
+            && !super::cleaning::is_cleaned(self, node)
+    }
+
+    /// The reason for which an uncleaned node is refused, with the verbs that open it.
+    pub(crate) fn uncleaned_reason(&self, node: &Node) -> String {
+        let verb = match node.deployment {
+            Some(_) => "undeploy",
+            None if node.provision.state == ProvisionState::Available => "manage and provide",
+            None => "provide",
+        };
+        let remedy = if self.needs_power_off(node) {
+            format!("power it off, and then {verb} it")
+        } else {
+            format!("{verb} it first")
+        };
+        format!("has not been cleaned since an earlier tenant had it; {remedy}")
     }
 
     /// Whether a project could not deploy the node before a cleaning.

@@ -9,7 +9,8 @@ use crate::model::Rejection;
 use crate::model::ids::NodeId;
 use crate::model::network::is_network_key;
 use crate::model::node::{
-    DeployInterface, FieldChange, ManagementChange, Node, NodeSpec, PowerTarget, ProvisionState,
+    DeployInterface, FieldChange, ManagementChange, Node, NodeSpec, PowerState, PowerTarget,
+    ProvisionState,
 };
 
 const NEEDS_ALL_NODES: &str = "that requires access to all nodes";
@@ -37,7 +38,7 @@ pub fn check_change(
     };
     let node = state.node(node).filter(|node| is_seen(project, node)).ok_or_else(missing)?;
     check_released(project, state, node)?;
-    if reaches_disks(body.order()) {
+    if reaches_disks(body.order()) || starts_medium(node, body.order()) {
         check_cleaned(project, state, node)?;
     }
     check_relation(name, state, node, body)?;
@@ -68,7 +69,7 @@ fn check_relation(
         | CommandBody::ProvideAndDeploy { .. } => {
             check_own_deployment(project, state, node)?;
             // From `manageable`, the order cleans the node first.
-            if node.provision.state == ProvisionState::Manageable {
+            if node.provision.state == ProvisionState::Manageable && !state.needs_power_off(node) {
                 return Ok(());
             }
             check_cleaned(project, state, node)
@@ -105,6 +106,13 @@ const fn reaches_disks(body: &CommandBody) -> bool {
             | CommandBody::SetPower { boot_device: Some(_), .. }
             | CommandBody::StageImage { .. }
     )
+}
+
+/// Whether the command may boot the medium of an unused machine.
+fn starts_medium(node: &Node, body: &CommandBody) -> bool {
+    matches!(body, CommandBody::SetPower { target, .. } if target.state() == PowerState::On)
+        && node.deployment.is_none()
+        && node.management.has_medium()
 }
 
 /// Judges an owner's update by its effect, so that no form of a request evades a rule.

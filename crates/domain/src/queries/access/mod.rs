@@ -12,7 +12,7 @@ pub use self::view::View;
 use crate::machine::State;
 use crate::machine::rules::network::isolation::may_be_on_service_network;
 use crate::machine::rules::tenancy::Inherited;
-use crate::model::node::{Node, ProvisionState};
+use crate::model::node::Node;
 use crate::model::{Invalid, Rejection};
 
 /// Why a project may not give a command.
@@ -110,14 +110,7 @@ pub fn check_released(project: Option<&str>, state: &State, node: &Node) -> Resu
 /// The [`Refusal`].
 pub fn check_cleaned(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
     if awaits_cleaning_for(project, state, node) {
-        let verb = match node.deployment {
-            Some(_) => "undeploy",
-            None if node.provision.state == ProvisionState::Available => "manage and provide",
-            None => "provide",
-        };
-        let reason =
-            format!("has not been cleaned since an earlier tenant had it; {verb} it first");
-        return Err(Invalid::new("node", &node.label(), reason).into());
+        return Err(Invalid::new("node", &node.label(), state.uncleaned_reason(node)).into());
     }
     Ok(())
 }

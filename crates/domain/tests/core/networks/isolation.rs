@@ -23,6 +23,11 @@ fn set_medium(world: &mut World, url: Option<&str>) {
     world.settle();
 }
 
+fn set_power(world: &mut World, target: PowerTarget) {
+    power(world, target);
+    world.settle();
+}
+
 fn add_owners_system(world: &mut World, number: u8, vlan: u16) {
     add_available(world, number, "", vlan);
     own(world, "site").unwrap();
@@ -245,7 +250,7 @@ fn medium_of_an_unused_node_is_detached_when_its_tenant_loses_the_node() {
 }
 
 #[test]
-fn provide_without_cleaning_stops_a_tenants_medium_and_opens_only_once_that_is_detached() {
+fn provide_without_cleaning_opens_a_node_only_once_its_medium_is_detached_and_stopped() {
     let may_open = |world: &World| check_console(Some("blue"), &world.state, world.node()).is_ok();
     let mut world = World::available().upgraded();
     world.update(FieldChange::AutomatedClean(Some(false))).unwrap();
@@ -262,14 +267,37 @@ fn provide_without_cleaning_stops_a_tenants_medium_and_opens_only_once_that_is_d
     };
     world.expect(report);
 
-    for is_open in [false, true] {
-        world.verb(ProvisionVerb::Manage).unwrap();
-        world.verb(ProvisionVerb::Provide).unwrap();
-        let power = world.node().power.request.as_ref().map(|it| it.target);
-        assert_eq!((power, may_open(&world)), (Some(PowerTarget::Off), is_open));
-        world.settle();
+    let start = CommandBody::SetPower {
+        node: world.subject,
+        expected_version: None,
+        target: PowerTarget::On,
+        limit_seconds: None,
+        boot_device: None,
+    };
+    check_change(Some("blue"), &world.state, world.subject, &start).unwrap_err();
+
+    set_power(&mut world, PowerTarget::On);
+    for _ in 0..2 {
+        run(&mut world, ProvisionVerb::Manage);
+        run(&mut world, ProvisionVerb::Provide);
         assert_eq!(world.node().management.virtual_media, None);
+        let refusal = check_console(Some("blue"), &world.state, world.node()).unwrap_err();
+        assert!(refusal.to_string().contains("power it off"), "{refusal}");
     }
+    set_power(&mut world, PowerTarget::Off);
+    run(&mut world, ProvisionVerb::Manage);
+    run(&mut world, ProvisionVerb::Provide);
+    assert!(may_open(&world));
+}
+
+#[test]
+fn lessees_own_medium_does_not_close_the_node_to_it_under_a_new_owner() {
+    let mut world = World::available().upgraded();
+    own(&mut world, "site").unwrap();
+    lease(&mut world, "red");
+    set_medium(&mut world, Some("http://red/live.iso"));
+    own(&mut world, "other-site").unwrap();
+    check_console(Some("red"), &world.state, world.node()).unwrap();
 }
 
 #[test]
