@@ -119,6 +119,8 @@ fn owner_needs_a_grant_to_choose_the_deploy_ramdisk() {
 fn only_a_deploy_ramdisk_that_the_owner_has_chosen_ends_with_the_ownership() {
     for (project, is_kept) in [(Some("site"), false), (None, true)] {
         let mut world = leased();
+        let operators = "kernel_append_params".to_owned();
+        world.update(FieldChange::DriverInfoKey(operators.clone(), Some("quiet".into()))).unwrap();
         let key = "deploy_iso".to_owned();
         let changes = vec![FieldChange::DriverInfoKey(key.clone(), Some("http://site/a".into()))];
         let body = CommandBody::UpdateNode { node: world.subject, expected_version: None, changes };
@@ -126,6 +128,7 @@ fn only_a_deploy_ramdisk_that_the_owner_has_chosen_ends_with_the_ownership() {
         assert_eq!(world.state.warnings(world.subject).is_empty(), is_kept);
         world.update(FieldChange::Owner("blue".to_owned())).unwrap();
         assert_eq!(world.node().spec.driver_info.contains_key(&key), is_kept);
+        assert!(world.node().spec.driver_info.contains_key(&operators));
         assert!(world.state.warnings(world.subject).is_empty());
     }
 }

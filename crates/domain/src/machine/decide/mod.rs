@@ -26,6 +26,7 @@ mod node;
 mod observation;
 mod occupant;
 pub(crate) mod operation;
+mod owners_ramdisk;
 mod port;
 mod portgroup;
 mod power;

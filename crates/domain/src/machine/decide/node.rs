@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::decision::Decision;
-use super::rules;
-use crate::machine::rules::grants::RAMDISK_KEYS;
+use super::{owners_ramdisk, rules};
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{NodeId, NodeName, PortId};
 use crate::model::node::{FieldChange, Node, NodeSpec, ProvisionState, StepStatus, Trigger};
 use crate::model::order::Terms;
 use crate::model::port::{MacAddress, PortSpec};
-use crate::model::{FeatureLevel, HAS_ALLOCATION, Invalid, Rejection, Timestamp, Topic};
+use crate::model::{FeatureLevel, HAS_ALLOCATION, Invalid, Rejection, Timestamp};
 
 pub(super) fn create(
     state: &State,
@@ -68,10 +67,6 @@ pub(super) fn make_available(node: &Node) -> Decision {
     Ok(vec![(Subject::Node(node.id), change)])
 }
 
-/// Events store the text.
-const OWNERS_RAMDISK: &str = "the node's owner has chosen the deploy ramdisk or its arguments in \
-                              driver_info; those keys are removed when the owner changes";
-
 pub(super) fn update(
     state: &State,
     node: &Node,
@@ -88,13 +83,8 @@ pub(super) fn update(
         spec.instance_info.clear();
         spec.instance_name.clear();
     }
-    let has_owners_ramdisk = state.parts(node.id).warnings.contains_key(&Topic::Ramdisk);
-    let loses_ramdisk = has_owners_ramdisk
-        && changes
-            .iter()
-            .any(|it| matches!(it, FieldChange::Owner(new) if *new != node.spec.owner));
-    if loses_ramdisk {
-        spec.driver_info.retain(|key, _| !RAMDISK_KEYS.contains(&key.as_str()));
+    for key in owners_ramdisk::ended_keys(state, node, changes) {
+        spec.driver_info.remove(key);
     }
     for change in changes {
         change.apply(&mut name, &mut spec);
@@ -121,18 +111,10 @@ pub(super) fn update(
         });
     }
 
-    let is_chosen = terms.project.is_some() && has_new_ramdisk(&node.spec, &spec);
-    let has_ramdisk = RAMDISK_KEYS.iter().any(|key| spec.driver_info.contains_key(*key));
-    let is_owners = is_chosen || (has_owners_ramdisk && has_ramdisk && !loses_ramdisk);
+    let warning = owners_ramdisk::record(state, node, &spec, terms);
     let mut events =
         vec![(Subject::Node(node.id), Event::NodeUpdated { name, spec: Arc::new(spec) })];
-    if is_owners != has_owners_ramdisk {
-        let message = is_owners.then(|| OWNERS_RAMDISK.to_owned());
-        events.push((
-            Subject::Node(node.id),
-            Event::WarningChanged { topic: Topic::Ramdisk, message },
-        ));
-    }
+    events.extend(warning.map(|event| (Subject::Node(node.id), event)));
     let holder = node.allocation.and_then(|id| state.allocation(id)).map(|it| &it.spec.owner);
     if holder.is_some_and(|it| {
         (ends_lease && *it == node.spec.lessee) || (is_unused && departed.contains(it))
@@ -140,12 +122,6 @@ pub(super) fn update(
         events.extend(super::allocation::released(node));
     }
     Ok(events)
-}
-
-fn has_new_ramdisk(old: &NodeSpec, new: &NodeSpec) -> bool {
-    RAMDISK_KEYS.into_iter().any(|key| {
-        new.driver_info.get(key).is_some_and(|value| old.driver_info.get(key) != Some(value))
-    })
 }
 
 /// Whether the changes end the lease of an undeployed node. The next lessee must not inherit its
