@@ -67,6 +67,10 @@ pub(super) fn make_available(node: &Node) -> Decision {
     Ok(vec![(Subject::Node(node.id), change)])
 }
 
+/// The keys of `instance_info` that stay through a change of owner. Without them, a deployment
+/// could silently use another disk or boot mode.
+const MACHINE_KEYS: [&str; 2] = ["capabilities", "root_device"];
+
 pub(super) fn update(
     state: &State,
     node: &Node,
@@ -80,7 +84,7 @@ pub(super) fn update(
     let departed = departed(state, node, changes);
     let is_unused = node.deployment.is_none();
     if ends_lease || (is_unused && !departed.is_empty()) {
-        spec.instance_info.clear();
+        spec.instance_info.retain(|key, _| !ends_lease && MACHINE_KEYS.contains(&key.as_str()));
         spec.instance_name.clear();
     }
     for key in owners_ramdisk::ended_keys(state, node, changes) {

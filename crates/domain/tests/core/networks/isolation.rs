@@ -312,13 +312,15 @@ fn former_owner_leaves_nothing_on_an_unused_node_even_during_a_lease() {
         lease(&mut world, lessee);
         let key = "bootc_authorized_keys".to_owned();
         world.update(FieldChange::InstanceInfoKey(key, Some("blue's key".into()))).unwrap();
+        let hints = Some(json!({"serial": "S1"}));
+        world.update(FieldChange::InstanceInfoKey("root_device".to_owned(), hints)).unwrap();
         vifs::attach(&mut world, "blues-vif").unwrap();
         set_medium(&mut world, Some("http://blue/live.iso"));
 
         own(&mut world, "green").unwrap();
         world.settle();
         let node = world.node();
-        assert!(node.spec.instance_info.is_empty(), "{lessee}");
+        assert_eq!(node.spec.instance_info.keys().collect::<Vec<_>>(), ["root_device"], "{lessee}");
         assert_eq!((node.allocation, &node.management.virtual_media), (None, &None), "{lessee}");
         assert_eq!(world.state.attachment(node.id).vifs, [], "{lessee}");
     }
