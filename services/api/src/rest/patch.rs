@@ -36,6 +36,15 @@ impl Patch {
         self.0.iter().map(field)
     }
 
+    /// Whether it writes this key of the field, or the whole field.
+    pub(super) fn writes(&self, field: &str, key: &str) -> bool {
+        self.0.iter().filter(|it| !matches!(it, PatchOperation::Test(_))).any(|operation| {
+            let mut tokens = operation.path().tokens();
+            tokens.next().is_some_and(|it| it.decoded() == field)
+                && tokens.next().is_none_or(|it| it.decoded() == key)
+        })
+    }
+
     /// What it says of these fields alone.
     pub(super) fn of_fields(mut self, fields: &[&str]) -> Self {
         self.0.0.retain(|operation| fields.contains(&field(operation).as_str()));

@@ -6,6 +6,7 @@ use bessemer_domain::model::node::{JsonMap, Node};
 use bessemer_domain::{CommandBody, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
+use bessemer_wire::mask::MASK;
 use prost_types::FieldMask;
 use serde_json::{Map, Value, json};
 
@@ -121,7 +122,25 @@ pub(super) fn apply(
     {
         before.insert(field, Value::Bool(false));
     }
+    if ["owner", "lessee"].iter().any(|field| before.get(*field) != after.get(*field)) {
+        forget_repeated(&mut before, &after, patch);
+    }
     difference(&before, &after, version)
+}
+
+/// A change of owner or lessee can clear these fields, so a value that the patch repeats counts as
+/// a change. A masked value cannot be sent.
+fn forget_repeated(before: &mut Map<String, Value>, after: &Map<String, Value>, patch: &Patch) {
+    for field in ["instance_info", "driver_info"] {
+        let Some(Value::Object(old)) = before.get_mut(field) else { continue };
+        old.retain(|key, value| {
+            let is_repeated = after.get(field).and_then(|it| it.get(key)) == Some(value);
+            !is_repeated || !patch.writes(field, key) || value.to_string().contains(MASK)
+        });
+    }
+    if patch.fields().any(|field| field == "instance_name") {
+        before.insert("instance_name".to_owned(), Value::Bool(false));
+    }
 }
 
 fn difference(
@@ -230,6 +249,12 @@ mod tests {
             ),
             (json!([{"op": "add", "path": "/boot_interface", "value": "fake"}]), &[]),
             (json!([{"op": "add", "path": "/owner", "value": "o"}]), &["spec.owner"]),
+            (
+                json!([{"op": "add", "path": "/owner", "value": "o"},
+                    {"op": "replace", "path": "/driver_info",
+                    "value": {"fake_password": "******", "address": "a"}}]),
+                &["spec.driver_info.address", "spec.owner"],
+            ),
         ];
         for (patch, expected) in cases {
             assert_eq!(patched(patch.clone()).unwrap().mask.paths, expected, "{patch}");
