@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::machine::State;
 use crate::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
-use crate::model::node::{ManagementChange, Node, Step, StepStatus};
+use crate::model::node::{Node, PowerTarget, Step, StepStatus};
 use crate::process::admission::{AdmissionQueue, ConcurrencyLimits, QueuePosition, SlotRequest};
 use crate::queries::effects::{Effect, effect};
 
@@ -102,10 +102,11 @@ impl Workload {
             .filter(|_| self.holds_lease)
             .and_then(|node| effect(state, node, &self.conductor, self.incarnation));
         let (has_slot, next) = self.admission.ask(id, slot_request(node, wanted.as_ref()));
+        let running = self.running.get(&id).map(|(_, effect)| effect);
+        let waits = running.zip(wanted.as_ref()).is_some_and(|(old, new)| must_finish(old, new));
         let wanted = wanted.filter(|effect| has_slot || !matches!(effect, Effect::RunStep { .. }));
         let mut difference = Difference { next, ..Difference::default() };
-        let running = self.running.get(&id).map(|(_, effect)| effect);
-        if running == wanted.as_ref() || awaits_attach(running, wanted.as_ref()) {
+        if waits || running == wanted.as_ref() {
             return difference;
         }
         if let Some((run, stopped)) = self.running.remove(&id) {
@@ -137,12 +138,24 @@ impl Workload {
     }
 }
 
-/// Whether a request must wait for the attach that it has replaced. A BMC goes on inserting a
-/// medium after its client has gone, and shows an empty drive until then.
-fn awaits_attach(running: Option<&Effect>, wanted: Option<&Effect>) -> bool {
-    let Some(Effect::SetManagement { epoch, request }) = running else { return false };
-    matches!(request.change, ManagementChange::VirtualMedia(Some(_)))
-        && matches!(wanted, Some(Effect::SetManagement { epoch: next, .. }) if next == epoch)
+/// Whether a replaced request must end before the next work under the same claim starts. A BMC
+/// completes a change after its client has gone, and shows the old state until then. A soft request
+/// mostly waits for the operating system, and a hard one has to interrupt that.
+fn must_finish(running: &Effect, wanted: &Effect) -> bool {
+    let is_soft = |target| [PowerTarget::SoftOff, PowerTarget::SoftReboot].contains(target);
+    let is_request = matches!(running, Effect::SetManagement { .. })
+        || matches!(running, Effect::SetPower { target, .. } if !is_soft(target));
+    is_request && epoch_of_work(running) == epoch_of_work(wanted)
+}
+
+const fn epoch_of_work(effect: &Effect) -> Option<u64> {
+    match effect {
+        Effect::RunStep { epoch, .. }
+        | Effect::SetPower { epoch, .. }
+        | Effect::SetManagement { epoch, .. }
+        | Effect::MoveNetwork { epoch, .. } => Some(*epoch),
+        Effect::Claim | Effect::Release { .. } | Effect::Idle { .. } => None,
+    }
 }
 
 /// The node's slot request, if it needs one. A power change in the middle of a plan does not

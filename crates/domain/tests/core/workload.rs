@@ -3,13 +3,13 @@
 use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
-use bessemer_domain::model::node::{ManagementChange, NodeSpec};
+use bessemer_domain::model::node::{ManagementChange, NodeSpec, PowerTarget};
 use bessemer_domain::process::admission::ConcurrencyLimits;
 use bessemer_domain::process::workload::{Difference, Workload};
-use bessemer_domain::queries::effects::Effect;
+
 use uuid::Uuid;
 
-use crate::world::{World, deployment};
+use crate::world::{World, deployment, node_id};
 
 fn workload(deploys: usize) -> Workload {
     let conductor = ConductorId::try_new("c1").unwrap();
@@ -44,22 +44,39 @@ fn lessees_of_one_owner_take_turns() {
 }
 
 #[test]
-fn detach_waits_for_the_attach_that_it_replaces() {
-    let mut world = World::available().upgraded();
-    let node = world.subject;
-    let request = |url: Option<&str>| {
+fn request_waits_for_the_one_that_it_replaces_unless_that_is_soft() {
+    let node = node_id();
+    let medium = |url: Option<&str>| {
         let change = ManagementChange::VirtualMedia(url.map(str::to_owned));
         CommandBody::SetManagement { node, expected_version: None, change }
     };
-    let mut workload = workload(1);
-    world.expect(request(Some("http://red/live.iso")));
-    assert!(world.node().claim.is_some() || world.work());
-    let (attach, _) = workload.reconsider(&world.state, node).begin.unwrap();
+    let power = |target| CommandBody::SetPower {
+        node,
+        expected_version: None,
+        target,
+        limit_seconds: None,
+        boot_device: None,
+    };
+    let attach = || medium(Some("http://red/live.iso"));
+    for (first, later, waits) in [
+        (attach(), vec![medium(None)], true),
+        (attach(), vec![power(PowerTarget::On), medium(None)], true),
+        (power(PowerTarget::Off), vec![power(PowerTarget::On)], true),
+        (power(PowerTarget::SoftOff), vec![power(PowerTarget::Off)], false),
+    ] {
+        let mut world = World::available().upgraded();
+        let mut workload = workload(1);
+        world.expect(first.clone());
+        assert!(world.node().claim.is_some() || world.work());
+        let (run, _) = workload.reconsider(&world.state, node).begin.unwrap();
 
-    world.expect(request(None));
-    assert_eq!(workload.reconsider(&world.state, node), Difference::default());
-    assert!(workload.ended(node, attach));
-    let (_, next) = workload.reconsider(&world.state, node).begin.unwrap();
-    let detach = ManagementChange::VirtualMedia(None);
-    assert!(matches!(next, Effect::SetManagement { request, .. } if request.change == detach));
+        for body in later {
+            world.expect(body);
+        }
+        let difference = workload.reconsider(&world.state, node);
+        assert_eq!(difference == Difference::default(), waits, "{first:?}");
+        assert_eq!(workload.ended(node, run), waits);
+        let next = difference.begin.or_else(|| workload.reconsider(&world.state, node).begin);
+        assert_eq!(next.map(|it| it.1), world.effect_of("c1", 1));
+    }
 }

@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use bessemer_domain::State;
 use bessemer_domain::model::ids::{ConductorId, NodeId, PlanId};
-use bessemer_domain::model::node::{
-    BootMode, JsonMap, ManagementRequest, Node, NodeSpec, StepStatus,
-};
+use bessemer_domain::model::node::{BootMode, JsonMap, Node, NodeSpec, StepStatus};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::url_secrets::UrlSecrets;
 use bessemer_domain::queries::network::{check_start, may_start_agent};
@@ -55,10 +53,9 @@ impl Gate {
         Self { cluster, drivers }
     }
 
-    /// Whether no later request has replaced this one.
-    pub(super) fn is_pending(&self, node: NodeId, request: &ManagementRequest) -> bool {
-        let has_it = |node: &Node| node.management.requests.contains(request);
-        self.cluster.replica.look(|state| state.node(node).is_some_and(has_it))
+    /// Whether the node's record passes `check`.
+    pub(super) fn has(&self, node: NodeId, check: impl FnOnce(&Node) -> bool) -> bool {
+        self.cluster.replica.look(|state| state.node(node).is_some_and(check))
     }
 
     /// The node's BMC, for requests under the claim with `epoch`.

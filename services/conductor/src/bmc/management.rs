@@ -27,11 +27,13 @@ pub(crate) async fn carry_out(
     epoch: Epoch,
     request: &ManagementRequest,
 ) -> Result<(), String> {
+    // The next request waits for this one, so a replaced one ends early.
+    let is_pending = || gate.has(node, |it| it.management.requests.contains(request));
     let mut backoff = retry::backoff();
     while let Err(error) = order(gate, node, epoch, &request.change).await {
         let trouble = format!("could not {}: {}", request.change, masked(&chain(&error)));
         if !error.is_retryable()
-            || !gate.is_pending(node, request)
+            || !is_pending()
             || Timestamp::from(SystemTime::now()) >= request.until
         {
             return Err(trouble);
@@ -41,7 +43,7 @@ pub(crate) async fn carry_out(
     }
     let deadline = Instant::now() + SHOW_TIMEOUT;
     while !is_shown(gate, node, epoch, &request.change).await.unwrap_or(false) {
-        if Instant::now() >= deadline {
+        if Instant::now() >= deadline || !is_pending() {
             return Err(format!(
                 "the BMC accepted the request to {}, but does not show the change; some apply it \
                  only at the next start",

@@ -64,7 +64,7 @@ pub(crate) async fn set(
     let mut trouble = "no conductor handled it in time".to_owned();
     let mut is_due = is_left_running || !is_late() || was_begun(control, node, epoch, target).await;
     while is_due {
-        let error = match change_power(control, node, epoch, target, boot_device).await {
+        let error = match change_power(control, node, epoch, target, boot_device, until).await {
             Ok(state) => return Ok(state),
             Err(error) => error,
         };
@@ -74,7 +74,7 @@ pub(crate) async fn set(
         }
         tracing::warn!(node.id = %node, error = trouble, "power not changed; trying again");
         backoff.wait().await;
-        is_due = !is_late();
+        is_due = !is_late() && is_pending(control, node, until);
     }
     Err(format!("power {target} was given up: {trouble}"))
 }
@@ -113,7 +113,7 @@ pub(crate) async fn inject_nmi(
     if is_late() {
         return Err(given_up("no conductor handled it in time"));
     }
-    let sent = change_power(control, node, epoch, PowerTarget::Nmi, None).await;
+    let sent = change_power(control, node, epoch, PowerTarget::Nmi, None, until).await;
     sent.map_err(|error| {
         // Only its answer may have been lost.
         let doubt =
@@ -143,6 +143,11 @@ async fn was_begun(
     was_on != goes_on_first && is_on(control, node, epoch).await == Some(goes_on_first)
 }
 
+/// Whether nothing has replaced the request with this deadline. Its successor waits for its end.
+fn is_pending(control: &PowerControl, node: NodeId, until: Timestamp) -> bool {
+    control.gate.has(node, |node| node.power.request.as_ref().is_some_and(|it| it.until == until))
+}
+
 fn runs_from_ramdisk(control: &PowerControl, node: NodeId) -> bool {
     control.gate.cluster.replica.look(|state| {
         state
@@ -163,6 +168,7 @@ async fn change_power(
     epoch: Epoch,
     target: PowerTarget,
     boot_device: Option<BootOnce>,
+    until: Timestamp,
 ) -> Result<PowerState, BmcError> {
     let logs = control.logs.clone();
     let scope = Scope::default().observed_by(move |exchange| logs.append_exchange(node, exchange));
@@ -189,6 +195,9 @@ async fn change_power(
         && let Err(error) = stop::eject(&bmc, medium).await
     {
         tracing::warn!(node.id = %node, error, "the deploy ISO may still be attached");
+    }
+    if target == PowerTarget::Reboot && !is_pending(control, node, until) {
+        return Ok(PowerState::Off);
     }
     let bmc = bmc.for_start();
     if let Some(device) = boot_device
