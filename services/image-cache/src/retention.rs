@@ -19,6 +19,8 @@ pub(crate) struct Usage {
     pub(crate) project: Option<String>,
     /// Whether a response is being sent from it.
     pub(crate) is_read: bool,
+    /// Whether it is a file such as a boot medium, and no disk image.
+    pub(crate) is_verbatim: bool,
 }
 
 /// An image that has no room beside those that cannot be dropped.
@@ -86,16 +88,16 @@ impl Retention {
         let mut rest = images.to_vec();
         let mut dropped = Vec::new();
         while rest.iter().map(|it| it.stored_bytes).sum::<u64>() > room_bytes {
-            // A project does not displace its own recent images, whose deployments may need them.
             let is_blocked = self.kept_bytes(&rest) > room_bytes;
+            // A sole user has no share to pay for, and keeps its recent images.
             let may_go = |image: &Usage| {
                 !self.is_kept(image)
-                    || (is_blocked
-                        && !image.pinned
-                        && !image.is_read
-                        && image.project.as_deref() != project)
+                    || (is_blocked && users.len() > 1 && !image.pinned && !image.is_read)
             };
-            let Some(index) = above_share(&rest, share_bytes, may_go) else { break };
+            let Some(index) = above_share(&rest, (project, needed_bytes), share_bytes, may_go)
+            else {
+                break;
+            };
             dropped.push(rest.remove(index));
         }
         if self.kept_bytes(&rest) > room_bytes {
@@ -127,20 +129,24 @@ impl Retention {
     }
 }
 
-/// The least recently used image that may go, of the project that is furthest above its share.
+/// The least recently used image that may go, of the project that is furthest above its share with
+/// the `requested` bytes. Verbatim files go last, because a machine may run from one.
 fn above_share(
     images: &[Usage],
+    requested: (Option<&str>, u64),
     share_bytes: u64,
     may_go: impl Fn(&Usage) -> bool,
 ) -> Option<usize> {
-    let mut used = BTreeMap::<_, u64>::new();
-    for image in images.iter().filter(|it| it.project.is_some()) {
-        *used.entry(&image.project).or_default() += image.stored_bytes;
+    let mut used = BTreeMap::from([requested]);
+    for image in images {
+        *used.entry(image.project.as_deref()).or_default() += image.stored_bytes;
     }
+    used.remove(&None);
     let ranked =
         images.iter().enumerate().filter(|it| may_go(it.1)).filter_map(|(index, image)| {
-            let used_bytes = used.get(&image.project).filter(|bytes| **bytes > share_bytes)?;
-            Some((used_bytes, image.idle, index))
+            let used_bytes =
+                used.get(&image.project.as_deref()).filter(|bytes| **bytes > share_bytes)?;
+            Some((used_bytes, !image.is_verbatim, image.idle, index))
         });
     ranked.max().map(|(.., index)| index)
 }
@@ -158,6 +164,7 @@ mod tests {
             pinned: pinned_ones.contains(seconds),
             project: None,
             is_read: false,
+            is_verbatim: false,
         };
         idle_seconds.iter().map(image).collect()
     }
@@ -198,9 +205,21 @@ mod tests {
         assert_eq!(in_the_way(15, Some("blue")), Some(vec![40]));
         assert_eq!(in_the_way(20, Some("blue")), Some(vec![2, 40]));
         assert_eq!(in_the_way(20, None), Some(vec![2, 40]));
-        assert_eq!(in_the_way(20, Some("red")), None);
+        assert_eq!(in_the_way(20, Some("red")), Some(vec![2, 40]));
         assert_eq!(in_the_way(30, None), None, "red is within its share then");
         assert_eq!(in_the_way(40, Some("blue")), None);
+    }
+
+    #[test]
+    fn boot_medium_goes_last_and_a_sole_project_keeps_its_recent_images() {
+        let mut images = images(&[1, 2, 3], &[]);
+        images.iter_mut().for_each(|it| it.project = Some("red".to_owned()));
+        images[2].is_verbatim = true;
+        let in_the_way = |project| {
+            retention(35, 0).in_the_way(&images, 10, Some(project)).ok().map(|it| idle_seconds(&it))
+        };
+        assert_eq!(in_the_way("blue"), Some(vec![2]));
+        assert_eq!(in_the_way("red"), None);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bessemer_image::digest::Digest;
+use bessemer_image::format::VERBATIM;
 use bessemer_image::pack::{Manifest, ManifestDigest};
 
 pub(crate) use self::entry::{Entry, Key};
@@ -445,6 +446,7 @@ fn usage(all: &BTreeMap<Key, Kept>) -> Vec<Usage> {
             pinned: false,
             project: entry.project.clone(),
             is_read: false,
+            is_verbatim: entry.spec.disk_format == VERBATIM,
         });
         image.project.take_if(|it| Some(&*it) != entry.project.as_ref());
         image.is_read |= Arc::strong_count(readers) > 1;

@@ -118,7 +118,13 @@ impl Server {
 
     /// Finds the files again after their cache was lost or has evicted them. A response cannot continue with other contents.
     async fn prepare_again(&self, boot: &Boot, before: &Medium) -> io::Result<Arc<Medium>> {
-        let medium = self.media.reopen(boot).await.map_err(io::Error::other)?;
+        let medium = self.media.reopen(boot).await.map_err(|error| {
+            tracing::warn!(
+                error = masked(&error.to_string()),
+                "cannot prepare a boot medium again"
+            );
+            io::Error::other(error)
+        })?;
         let digests = |medium: &Medium| -> Vec<_> {
             medium
                 .files
