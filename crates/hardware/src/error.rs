@@ -83,6 +83,9 @@ pub enum HardwareError {
 /// Part of the message of every error for credentials that a BMC has rejected.
 pub(crate) const LOGIN_ADVICE: &str = "the BMC rejects the login";
 
+/// The start of the answer for a request that was sent and has timed out.
+pub(crate) const NO_ANSWER: &str = "no answer";
+
 fn hardware_type(driver: &str) -> String {
     match driver {
         "" => "this node's hardware type".to_owned(),
@@ -95,6 +98,12 @@ impl HardwareError {
     #[must_use]
     pub fn is_login_rejected(&self) -> bool {
         matches!(self, Self::Bmc { answer, retryable: false, .. } if answer.contains(LOGIN_ADVICE))
+    }
+
+    /// Whether the request has timed out, so that the BMC may still carry it out.
+    #[must_use]
+    pub fn is_unanswered(&self) -> bool {
+        matches!(self, Self::Bmc { answer, .. } if answer.starts_with(NO_ANSWER))
     }
 
     /// Whether trying again without a change by the operator can help.

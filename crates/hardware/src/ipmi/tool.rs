@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::process::Command;
 use tokio::time::{Instant, timeout};
 
-use crate::error::LOGIN_ADVICE;
+use crate::error::{LOGIN_ADVICE, NO_ANSWER};
 use crate::{Exchange, HardwareError, Scope};
 
 /// The suite that every IPMI 2.0 BMC has.
@@ -176,7 +176,7 @@ impl Tool {
             }
             Ok(Err(source)) => Err(failed_to_run(source)),
             Err(_) => {
-                let answer = format!("no answer within {} s", COMMAND_LIMIT.as_secs());
+                let answer = format!("{NO_ANSWER} within {} s", COMMAND_LIMIT.as_secs());
                 Err(self.failed(command, answer, true))
             }
         }

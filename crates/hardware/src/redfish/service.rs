@@ -18,6 +18,7 @@ use super::json;
 use super::memory::Memory;
 use super::resource::Resource;
 use super::session::{AUTH_TOKEN, Pass, Sessions};
+use crate::error::NO_ANSWER;
 use crate::{Entitled, Exchange, HardwareError, Scope};
 
 /// Largest answer that is read; the largest resources of real BMCs have some hundred kilobytes.
@@ -432,9 +433,9 @@ const TLS_FAILURES: [(&[&str], &str); 4] = [
 pub(super) fn unanswered(request: &Request, error: reqwest::Error) -> HardwareError {
     if error.is_timeout() {
         let what = if error.is_connect() {
-            "no connection in time (see driver_info.redfish_connect_timeout)"
+            "no connection in time (see driver_info.redfish_connect_timeout)".to_owned()
         } else {
-            "no answer in time (see driver_info.redfish_request_timeout)"
+            format!("{NO_ANSWER} in time (see driver_info.redfish_request_timeout)")
         };
         return request.failed(what, true);
     }

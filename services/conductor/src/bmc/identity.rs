@@ -40,7 +40,17 @@ pub(crate) enum BmcError {
     StillRunning,
 }
 
+/// The time for which a replaced request that has timed out still holds up its successor.
+const LATE_CHANGE_TIME: Duration = Duration::from_secs(20);
+
 impl BmcError {
+    /// Gives the BMC time to finish a change whose answer has timed out.
+    pub(super) async fn await_late_change(&self) {
+        if matches!(self, Self::Hardware(error) if error.is_unanswered()) {
+            tokio::time::sleep(LATE_CHANGE_TIME).await;
+        }
+    }
+
     pub(crate) fn is_retryable(&self) -> bool {
         matches!(self, Self::Hardware(error) if error.is_retryable())
             || matches!(self, Self::Flashing(_) | Self::StillRunning)

@@ -32,14 +32,15 @@ pub(crate) async fn carry_out(
     let mut backoff = retry::backoff();
     while let Err(error) = order(gate, node, epoch, &request.change).await {
         let trouble = format!("could not {}: {}", request.change, masked(&chain(&error)));
-        if !error.is_retryable()
-            || !is_pending()
-            || Timestamp::from(SystemTime::now()) >= request.until
-        {
+        if !error.is_retryable() || Timestamp::from(SystemTime::now()) >= request.until {
             return Err(trouble);
         }
         tracing::warn!(node.id = %node, error = trouble, "trying again");
         backoff.wait().await;
+        if !is_pending() {
+            error.await_late_change().await;
+            return Err(trouble);
+        }
     }
     let deadline = Instant::now() + SHOW_TIMEOUT;
     while !is_shown(gate, node, epoch, &request.change).await.unwrap_or(false) {

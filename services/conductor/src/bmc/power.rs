@@ -74,7 +74,11 @@ pub(crate) async fn set(
         }
         tracing::warn!(node.id = %node, error = trouble, "power not changed; trying again");
         backoff.wait().await;
-        is_due = !is_late() && is_pending(control, node, until);
+        if !is_pending(control, node, until) {
+            error.await_late_change().await;
+            break;
+        }
+        is_due = !is_late();
     }
     Err(format!("power {target} was given up: {trouble}"))
 }
