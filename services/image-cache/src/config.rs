@@ -39,7 +39,8 @@ pub struct Config {
     /// `image_cache_ttl`.
     pub cache_ttl_seconds: u64,
     /// The time for which an image is not evicted after it was prepared, requested or read. A
-    /// project that has more than its share of the cache loses that protection to other callers.
+    /// project that has more than its share of the cache loses that protection if there is no
+    /// other room.
     pub keep_used_seconds: u64,
     /// gRPC URLs of the site's other image caches. Peers copy prepared images from each other instead of preparing them
     /// again.
