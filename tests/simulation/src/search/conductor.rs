@@ -99,7 +99,10 @@ impl Run {
             // A slow machine has failed after it was given more time.
             let extension =
                 Observation::StepNeedsTime { plan: job.plan, index: job.index, seconds: 7200 };
-            self.observe(job.node.id, job.epoch, extension);
+            // A transcript goes to a release's core, which cannot parse this.
+            if self.inputs.is_none() {
+                self.observe(job.node.id, job.epoch, extension);
+            }
             if job.step.boots_agent() && self.state.is_system_untouched(job.node.id) {
                 self.observe(job.node.id, job.epoch, Observation::Interrupting(job.plan));
                 self.observe(job.node.id, job.epoch, Observation::InterruptionRefused(job.plan));
