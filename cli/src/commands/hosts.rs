@@ -109,7 +109,7 @@ pub(super) fn ids(ids: &[u64]) -> String {
 }
 
 async fn join_token(session: &Session, valid_for: Duration) -> Result<(), Failure> {
-    let secret = hex::encode(&super::token::random()[..16]);
+    let secret = bessemer_random::hex::<16>();
     let request = message!(v1::IssueJoinTokenRequest {
         sha256: token_hash(&secret),
         valid_seconds: valid_for.as_secs()

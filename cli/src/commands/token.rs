@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bessemer_access::{Identity, NewToken, Role, token_hash};
 use bessemer_proto::{message, v1};
 use serde_json::json;
-use uuid::Uuid;
 
 use crate::arguments::duration;
 use crate::failure::Failure;
@@ -117,10 +116,11 @@ impl Issue {
         let identity = Identity::try_new(role, &name, project.as_deref()).map_err(refused)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let expires = valid_for.map(|valid_for| now.saturating_add(valid_for).as_secs());
-        let new = NewToken::issue(&identity, expires, random()).ok_or_else(|| {
-            Failure::refused(format!("a {role} is known by its certificate, not by a token"))
-                .hint("`bessemer pki issue` makes certificates")
-        })?;
+        let new =
+            NewToken::issue(&identity, expires, bessemer_random::bytes()).ok_or_else(|| {
+                Failure::refused(format!("a {role} is known by its certificate, not by a token"))
+                    .hint("`bessemer pki issue` makes certificates")
+            })?;
         let live_note = format!(
             "note: the token is live: all members accept it now, {}. `bessemer token revoke {}` \
              ends it, and --offline only prints a line for token_file",
@@ -176,15 +176,4 @@ async fn record(
         session.client.issue_token(message!(v1::IssueTokenRequest { token: Some(token) })).await?;
     }
     Ok(session.is_secure)
-}
-
-/// 32 bytes of the operating system's randomness: three random UUIDs without the bits that are
-/// fixed, hashed.
-pub(crate) fn random() -> [u8; 32] {
-    use sha2::Digest;
-    let mut digest = sha2::Sha256::new();
-    for _ in 0..3 {
-        digest.update(Uuid::new_v4().as_bytes());
-    }
-    digest.finalize().into()
 }

@@ -9,7 +9,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use bessemer_wire::format_version::TextFormat;
 use ring::aead::{CHACHA20_POLY1305, LessSafeKey, UnboundKey};
-use ring::rand::{SecureRandom, SystemRandom};
 
 const FORMAT: TextFormat = TextFormat { name: "bessemer-keys", version: 1 };
 
@@ -168,15 +167,17 @@ fn key(line: &str) -> Option<Key> {
     Some(Key { id: id.to_owned(), key: LessSafeKey::new(key) })
 }
 
-/// A new key as a line of the file, with a name of its own. None when the system has no randomness.
+/// A new key as a line of the file, with a name of its own.
+#[must_use]
+pub fn generate_key() -> String {
+    let key = BASE64.encode(bessemer_random::bytes::<KEY_BYTES>());
+    format!("k{} {key}", bessemer_random::hex::<4>())
+}
+
+/// The released form of [`generate_key`]. It never returns `None`.
 #[must_use]
 pub fn draw_key() -> Option<String> {
-    let random = SystemRandom::new();
-    let (mut name, mut key) = ([0; 4], [0; KEY_BYTES]);
-    random.fill(&mut name).ok()?;
-    random.fill(&mut key).ok()?;
-    let name = name.map(|byte| format!("{byte:02x}")).concat();
-    Some(format!("k{name} {}", BASE64.encode(key)))
+    Some(generate_key())
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ mod keys;
 mod registry;
 mod seal;
 
-pub use self::keys::{InvalidKeyRing, KeyRing, draw_key};
+pub use self::keys::{InvalidKeyRing, KeyRing, draw_key, generate_key};
 pub use self::registry::registry_login;
 pub use self::seal::{
     NotOpened, has_unsealed, keys_needed, opened, opened_instance_info, opened_step,

@@ -10,7 +10,6 @@ use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, Invalid};
 use bessemer_wire::mask;
 use ring::aead::{Aad, NONCE_LEN, Nonce};
-use ring::rand::{SecureRandom, SystemRandom};
 use serde_json::Value;
 
 use crate::KeyRing;
@@ -156,7 +155,7 @@ impl KeyRing {
                 }
             };
             *value = self.seal_one(&place, &plain).ok_or_else(|| {
-                let reason = "cannot be sealed: the system's random number generator failed";
+                let reason = "cannot be sealed";
                 Invalid::new(&field_of(&path), mask::MASK, reason)
             })?;
             return Ok(());
@@ -173,8 +172,7 @@ impl KeyRing {
     fn seal_one(&self, place: &Place<'_>, plain: &Value) -> Option<Value> {
         let keys = self.keys();
         let newest = keys.first()?;
-        let mut nonce = [0; NONCE_LEN];
-        SystemRandom::new().fill(&mut nonce).ok()?;
+        let nonce = bessemer_random::bytes();
         let mut bytes = plain.to_string().into_bytes();
         let unique = Nonce::assume_unique_for_key(nonce);
         newest.key.seal_in_place_append_tag(unique, place.aad(), &mut bytes).ok()?;

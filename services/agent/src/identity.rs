@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use bessemer_wire::format_version::FormatVersion;
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 const FILE_NAME: &str = "agent.json";
 
@@ -99,9 +98,8 @@ impl Identity {
     }
 }
 
-/// 64 hexadecimal digits: 244 random bits of the operating system.
 fn draw_token() -> String {
-    format!("{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple())
+    bessemer_random::hex::<32>()
 }
 
 #[cfg(test)]

@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use bessemer_access::{Identity, NewToken, Role};
 use bessemer_runtime::tls::{self, Transport};
-use bessemer_secrets::draw_key;
 
-use crate::commands::token::random;
 use crate::failure::Failure;
 use crate::host::pki::{Authority, CA_FILE, CA_KEY_FILE, Kind, write};
 
@@ -55,8 +53,7 @@ impl Pki {
         let (secret_file, token_file) = (directory.join("token"), directory.join("tokens"));
         let secret_keys_file = directory.join("secret-keys");
         if !secret_keys_file.exists() {
-            let key = draw_key()
-                .ok_or_else(|| Failure::failed("the system's random number generator failed"))?;
+            let key = bessemer_secrets::generate_key();
             write(&secret_keys_file, &(key + "\n"), Kind::Secret, true)?;
         }
         let mut pki = Self {
@@ -70,7 +67,7 @@ impl Pki {
         };
         pki.admin = pki.issue(Role::Admin, NAME, &[])?;
         let admin = identity(Role::Admin, NAME)?;
-        let token = NewToken::issue(&admin, None, random())
+        let token = NewToken::issue(&admin, None, bessemer_random::bytes())
             .ok_or_else(|| Failure::failed("an admin has no token"))?;
         write(&pki.secret_file, &token.token, Kind::Secret, true)?;
         write(&pki.token_file, &(token.line + "\n"), Kind::Public, true)?;

@@ -11,7 +11,6 @@ use rcgen::{
 };
 use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
-use uuid::Uuid;
 
 use super::Certificate;
 use crate::failure::Failure;
@@ -54,7 +53,7 @@ fn params(valid_for: Duration) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.not_before = OffsetDateTime::from(now - BEFORE);
     params.not_after = OffsetDateTime::from(now + valid_for);
-    params.serial_number = Some(SerialNumber::from_slice(Uuid::new_v4().as_bytes()));
+    params.serial_number = Some(SerialNumber::from_slice(&bessemer_random::bytes::<16>()));
     params.distinguished_name = rcgen::DistinguishedName::new();
     params
 }

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use super::certificates::{AUTHORITY_VALIDITY, identity};
 use super::place::{self, Place};
 use super::record::{from_json, to_json};
-use crate::commands::token::random;
 use crate::failure::Failure;
 use crate::host::pki::{Authority, Kind};
 
@@ -64,7 +63,8 @@ pub(super) fn check_key_files(place: &Place) -> Result<(), Failure> {
 impl Secrets {
     pub(super) fn generate(host: IpAddr) -> Result<Self, Failure> {
         let authority = Authority::make(AUTHORITY_VALIDITY)?;
-        let token = NewToken::issue(&identity(Role::Admin, "admin"), None, random());
+        let token =
+            NewToken::issue(&identity(Role::Admin, "admin"), None, bessemer_random::bytes());
         let (token, key) = token.zip(bessemer_secrets::draw_key()).ok_or_else(no_randomness)?;
         Ok(Self {
             version: VERSION,
@@ -72,7 +72,7 @@ impl Secrets {
             ca_certificate: authority.certificate_pem().to_owned(),
             ca_key: authority.key_pem(),
             secret_keys: format!("{key}\n"),
-            url_key: format!("{}\n", hex::encode(random())),
+            url_key: format!("{}\n", bessemer_random::hex::<32>()),
             tokens: format!("{}\n", token.line),
             dashboard_token: format!("{}\n", token.token),
         })

@@ -6,7 +6,6 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD as BASE64};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Url;
 use reqwest::header::HeaderValue;
-use ring::rand::{SecureRandom, SystemRandom};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
@@ -48,7 +47,7 @@ impl Provider {
         let discovered = self.discovered().await?;
         let page = discovered.authorization_endpoint.as_ref().and_then(|url| Url::parse(url).ok());
         let mut url = page.ok_or_else(|| format!("{issuer} has no authorization_endpoint"))?;
-        let (state, verifier) = (secret()?, secret()?);
+        let (state, verifier) = (secret(), secret());
         let challenge = BASE64.encode(Sha256::digest(&verifier));
         url.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
@@ -118,10 +117,6 @@ pub(super) fn credentials(config: &Config) -> Result<Option<HeaderValue>, Invali
 }
 
 /// 256 random bits, in letters that may stand in a URL and in a cookie.
-fn secret() -> Result<String, String> {
-    let mut bytes = [0; 32];
-    SystemRandom::new()
-        .fill(&mut bytes)
-        .map_err(|_| "the system's random number generator failed".to_owned())?;
-    Ok(BASE64.encode(bytes))
+fn secret() -> String {
+    BASE64.encode(bessemer_random::bytes::<32>())
 }

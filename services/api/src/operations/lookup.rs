@@ -9,7 +9,6 @@ use bessemer_proto::v1;
 use bessemer_runtime::contacts::{self, Contact};
 use bessemer_wire::Failure;
 use sha2::{Digest, Sha256};
-use uuid::Uuid;
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
@@ -190,9 +189,8 @@ pub(crate) fn conductor_address(state: &State, node: &Node) -> Result<String, Fa
         .ok_or_else(|| Failure::NoConductorOnline { node: node.label() })
 }
 
-/// Two random UUIDs: 244 random bits from the operating system.
 fn draw_token() -> String {
-    format!("{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple())
+    bessemer_random::hex::<32>()
 }
 
 fn is_token(presented: &str) -> bool {

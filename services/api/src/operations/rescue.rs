@@ -3,7 +3,6 @@
 use bessemer_domain::Invalid;
 use bessemer_wire::Failure;
 use sha_crypt::{Algorithm, Params, PasswordHasher, ShaCrypt};
-use uuid::Uuid;
 
 /// Rounds of SHA-512 crypt: four times what crypt(3) does by itself, some ten milliseconds.
 const ROUNDS: u32 = 20_000;
@@ -29,9 +28,9 @@ pub(crate) async fn hash(password: String) -> Result<String, Failure> {
     }
     let hashed = tokio::task::spawn_blocking(move || {
         let params = Params::new(ROUNDS).expect("crypt(3) takes so many rounds");
-        let random = Uuid::new_v4().into_bytes();
+        let random = bessemer_random::bytes::<SALT_BYTES>();
         let hasher = ShaCrypt::new(Algorithm::Sha512Crypt, params);
-        let hash = hasher.hash_password_with_salt(password.as_bytes(), &random[..SALT_BYTES]);
+        let hash = hasher.hash_password_with_salt(password.as_bytes(), &random);
         hash.expect("crypt(3) takes such a salt").to_string()
     });
     Ok(hashed.await.expect("hashing is not cut off"))

@@ -40,7 +40,7 @@ impl Passwords {
             file: file.to_owned(),
             checks: Arc::new(Semaphore::new(CHECKS_AT_ONCE)),
             proven: Mutex::default(),
-            salt: *uuid::Uuid::new_v4().as_bytes(),
+            salt: bessemer_random::bytes(),
         })
     }
 

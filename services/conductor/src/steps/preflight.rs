@@ -11,7 +11,6 @@ use bessemer_domain::model::node::{
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::queries::readiness;
 use tokio::time::timeout;
-use uuid::Uuid;
 
 use super::context::observe;
 use super::context::{Context, bmc, deploy_plan, node_of, read};
@@ -69,7 +68,7 @@ async fn draw_url_secrets(context: &Context, job: &Job, node: &Node) -> Result<(
     });
     let of_agent = (plan.uses_agent() && !Part::of_agent(node).is_empty()).then_some(None);
     for deployment in deployment.map(|it| Some(it.id)).into_iter().chain(of_agent) {
-        let secret = Uuid::new_v4().simple().to_string();
+        let secret = bessemer_random::hex::<16>();
         observe(context, job, Observation::UrlSecret { deployment, secret }).await?;
     }
     Ok(())

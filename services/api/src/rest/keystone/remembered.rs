@@ -32,7 +32,7 @@ struct Known {
 impl Remembered {
     /// Nothing is kept for longer than `longest`.
     pub(super) fn new(longest: Duration) -> Self {
-        Self { known: Mutex::default(), salt: *uuid::Uuid::new_v4().as_bytes(), longest }
+        Self { known: Mutex::default(), salt: bessemer_random::bytes(), longest }
     }
 
     /// What the token is, if that was said not long ago.

@@ -19,7 +19,6 @@ use http::StatusCode;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
-use uuid::Uuid;
 
 use crate::cluster::Found;
 use crate::cluster::{Cluster, Directory};
@@ -147,7 +146,7 @@ impl Face {
         let given = self.tokens().get(&node.id).cloned();
         let status = node.deployment.as_deref().and_then(Deployment::installer_status);
         match (&node.agent, given) {
-            (None, _) => Ok(format!("{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple())),
+            (None, _) => Ok(bessemer_random::hex::<32>()),
             (Some(_), Some(token))
                 if status == Some(InstallerStatus::Fetched) && is_bound(node, &token) =>
             {
