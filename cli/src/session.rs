@@ -38,8 +38,6 @@ pub(crate) struct Credentials {
     /// Refuse members of any other cluster; `cluster status` shows the id.
     #[arg(long, env = "BESSEMER_CLUSTER_ID", value_name = "UUID", global = true)]
     cluster_id: Option<uuid::Uuid>,
-    #[arg(skip)]
-    ignores_token: bool,
 }
 
 impl Credentials {
@@ -57,18 +55,12 @@ impl Credentials {
             key_file: own.1,
             token_file: self.token_file.or(kept_token),
             cluster_id: self.cluster_id.or(context.cluster_id),
-            ignores_token: self.ignores_token,
         }
-    }
-
-    /// The certificate of a context, whatever token the environment holds.
-    pub(crate) fn certificate_of(context: Context) -> Self {
-        Self { ignores_token: true, ..Self::default() }.or(context)
     }
 
     /// These as a context keeps them.
     pub(crate) fn into_context(self, api: Vec<String>, actor: Option<String>) -> Context {
-        let Self { ca_file, certificate_file, key_file, token_file, cluster_id, .. } = self;
+        let Self { ca_file, certificate_file, key_file, token_file, cluster_id } = self;
         Context { api, actor, ca_file, certificate_file, key_file, token_file, cluster_id }
     }
 
@@ -91,7 +83,7 @@ impl Credentials {
 
     fn token(&self) -> Result<Option<String>, Failure> {
         let token = match &self.token_file {
-            None => std::env::var(TOKEN_VARIABLE).ok().filter(|_| !self.ignores_token),
+            None => std::env::var(TOKEN_VARIABLE).ok(),
             Some(path) => Some(crate::files::input::value(path).map_err(|error| {
                 Failure::refused(format!("cannot read --token-file {}: {error}", path.display()))
             })?),

@@ -32,8 +32,8 @@ FORMATS = [
     ("Key ring file", "the keys that seal secrets", "crates/secrets/src/keys.rs", ["FORMAT"]),
     ("Token file", "token hashes and roles", "crates/access/src/token.rs", ["FORMAT"]),
     ("Contexts file", "the CLI's clusters and credentials", "cli/src/files/context.rs", ["FORMAT"]),
-    ("`join.json`", "a site's keys and hosts", "cli/src/host/site/secrets.rs", ["VERSION"]),
-    ("`host.json`", "a host's applied rotations, with their keys", "cli/src/host/site/record.rs", ["VERSION"]),
+    ("`join.json`", "a site's keys and hosts", "services/host/src/files/secrets.rs", ["VERSION"]),
+    ("`host.json`", "a host's applied rotations, with their keys", "services/host/src/files/record.rs", ["VERSION"]),
 ]
 
 

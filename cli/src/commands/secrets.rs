@@ -2,7 +2,6 @@
 
 use bessemer_domain::model::site::Credential;
 use bessemer_proto::v1::RotateSecretsRequest;
-use bessemer_secrets::draw_key;
 use clap::Subcommand;
 
 use crate::failure::Failure;
@@ -25,8 +24,7 @@ pub(crate) enum SecretsCommand {
 impl SecretsCommand {
     /// A new key.
     pub(crate) fn key() -> Result<(), Failure> {
-        let key = draw_key()
-            .ok_or_else(|| Failure::failed("the system's random number generator failed"))?;
+        let key = bessemer_secrets::generate_key();
         print(&format!("{key}\n"))
     }
 

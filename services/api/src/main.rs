@@ -25,12 +25,20 @@ struct Arguments {
     /// Validate the configuration, print each value with its source, and exit.
     #[arg(long)]
     check_config: bool,
+    /// Verify a backup as a restore would, and exit.
+    #[arg(long, value_name = "FILE", conflicts_with = "check_config")]
+    check_backup: Option<PathBuf>,
 }
 
 #[tokio::main]
 async fn main() -> anyhow::Result<ExitCode> {
     bessemer_runtime::install_tls_provider();
     let arguments = Arguments::parse();
+    if let Some(path) = &arguments.check_backup {
+        let header = bessemer_api::backup::verify(path)?;
+        println!("{}@{}", header.hash, header.revision);
+        return Ok(ExitCode::SUCCESS);
+    }
     let settings = Settings::read(Some(&arguments.config))?;
     let (config, options) = bessemer_api::Options::read(&settings)?;
     if arguments.check_config {

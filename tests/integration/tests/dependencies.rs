@@ -42,12 +42,18 @@ const MUST_NOT: &[(&str, &[&str])] = &[
     ("bessemer-agent", &SERVICES),
     ("bessemer-api", &SERVICES),
     ("bessemer-conductor", &SERVICES),
+    ("bessemer-host", &SERVICES),
     ("bessemer-simulation", &["async-nats", "openraft", "sled", "tokio", "tonic"]),
     ("bessemer-image-cache", &SERVICES),
 ];
 
-const SERVICES: [&str; 4] =
-    ["bessemer-agent", "bessemer-api", "bessemer-conductor", "bessemer-image-cache"];
+const SERVICES: [&str; 5] = [
+    "bessemer-agent",
+    "bessemer-api",
+    "bessemer-conductor",
+    "bessemer-host",
+    "bessemer-image-cache",
+];
 
 /// Crates that only one of ours may name.
 const ONLY: &[(&str, &str)] = &[

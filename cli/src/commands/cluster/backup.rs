@@ -35,13 +35,9 @@ pub(crate) struct Restore {
 }
 
 /// Writes a backup beside `file`, checks it, and only then gives it its name.
-pub(crate) async fn save(
-    client: &Client,
-    file: &Path,
-    limit_bytes: u64,
-) -> Result<Header, Failure> {
+async fn save(client: &Client, file: &Path) -> Result<Header, Failure> {
     let unfinished = Unfinished::beside(file)?;
-    receive(client.backup(BackupRequest {}).await?, &unfinished, limit_bytes).await?;
+    receive(client.backup(BackupRequest {}).await?, &unfinished).await?;
     let header = check(unfinished.path()).await?;
     unfinished.finish()?;
     Ok(header)
@@ -61,7 +57,7 @@ pub(crate) fn keys_needed(state: &State) -> Vec<String> {
 }
 
 pub(super) async fn write(session: &Session, file: &Path) -> Result<(), Failure> {
-    let header = save(&session.client, file, u64::MAX).await?;
+    let header = save(&session.client, file).await?;
     let size_bytes = std::fs::metadata(file)
         .map_err(|error| Failure::failed(format!("cannot read {}: {error}", file.display())))?
         .len();
@@ -71,7 +67,6 @@ pub(super) async fn write(session: &Session, file: &Path) -> Result<(), Failure>
 async fn receive(
     mut slices: Streaming<bessemer_proto::v1::BackupResponse>,
     to: &Unfinished,
-    mut limit_bytes: u64,
 ) -> Result<(), Failure> {
     let mut out = to.create()?;
     loop {
@@ -80,9 +75,6 @@ async fn receive(
                 .hint("run the command again; another member can be asked with --api")
         })?;
         let Some(slice) = slice else { break };
-        limit_bytes = limit_bytes
-            .checked_sub(slice.slice.len() as u64)
-            .ok_or_else(|| to.broken(&std::io::ErrorKind::StorageFull.into()))?;
         out.write_all(&slice.slice).map_err(|error| to.broken(&error))?;
     }
     out.sync_all().map_err(|error| to.broken(&error))

@@ -51,14 +51,14 @@ pub(super) const MEMBERS: View<Member> = View {
 
 /// Promotes a member, and asks again while it catches up if that is wanted.
 pub(crate) async fn promote(
-    session: &Session,
+    client: &bessemer_client::Client,
     id: u64,
     wait: bool,
     timeout: Option<Duration>,
 ) -> Result<ChangeMembersResponse, Failure> {
     let started = Instant::now();
     loop {
-        let error = match session.client.promote_member(PromoteMemberRequest { id }).await {
+        let error = match client.promote_member(PromoteMemberRequest { id }).await {
             Ok(answer) => return Ok(answer),
             Err(error) if wait && error.reason() == Some("MEMBER_NOT_READY") => error,
             Err(error) => return Err(error.into()),

@@ -102,7 +102,7 @@ impl ClusterCommand {
                 })
             }
             Self::Promote { id, wait, timeout } => {
-                let answer = members::promote(session, id, wait, timeout).await?;
+                let answer = members::promote(&session.client, id, wait, timeout).await?;
                 members::show(session, &answer, || format!("member {id} votes"))
             }
             Self::Remove { id, force } => {

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bessemer_access::{Identity, NewToken, Role};
+use bessemer_host::files::{Access, write};
+use bessemer_host::pki::{Authority, CA_FILE, CA_KEY_FILE};
 use bessemer_runtime::tls::{self, Transport};
 
 use crate::failure::Failure;
-use crate::host::pki::{Authority, CA_FILE, CA_KEY_FILE, Kind, write};
 
 /// A development cluster is started anew before that.
 const VALID_FOR: Duration = Duration::from_secs(3650 * 24 * 3600);
@@ -43,8 +44,8 @@ impl Pki {
             Some(authority) => authority,
             None => {
                 let authority = Authority::make(VALID_FOR)?;
-                write(&directory.join(CA_KEY_FILE), &authority.key_pem(), Kind::Secret, true)?;
-                write(&directory.join(CA_FILE), authority.certificate_pem(), Kind::Public, true)?;
+                write(&directory.join(CA_KEY_FILE), &authority.key_pem(), Access::Secret)?;
+                write(&directory.join(CA_FILE), authority.certificate_pem(), Access::Public)?;
                 authority
             }
         };
@@ -54,7 +55,7 @@ impl Pki {
         let secret_keys_file = directory.join("secret-keys");
         if !secret_keys_file.exists() {
             let key = bessemer_secrets::generate_key();
-            write(&secret_keys_file, &(key + "\n"), Kind::Secret, true)?;
+            write(&secret_keys_file, &(key + "\n"), Access::Secret)?;
         }
         let mut pki = Self {
             directory,
@@ -69,8 +70,8 @@ impl Pki {
         let admin = identity(Role::Admin, NAME)?;
         let token = NewToken::issue(&admin, None, bessemer_random::bytes())
             .ok_or_else(|| Failure::failed("an admin has no token"))?;
-        write(&pki.secret_file, &token.token, Kind::Secret, true)?;
-        write(&pki.token_file, &(token.line + "\n"), Kind::Public, true)?;
+        write(&pki.secret_file, &token.token, Access::Secret)?;
+        write(&pki.token_file, &(token.line + "\n"), Access::Public)?;
         Ok(pki)
     }
 
@@ -97,7 +98,7 @@ impl Pki {
 
     fn issue(&self, role: Role, name: &str, hosts: &[String]) -> Result<tls::Config, Failure> {
         let issued = self.authority.issue(&identity(role, name)?, hosts, VALID_FOR)?;
-        let (certificate, key) = issued.write(&self.directory, &format!("{role}-{name}"), true)?;
+        let (certificate, key) = issued.write(&self.directory, &format!("{role}-{name}"))?;
         Ok(tls::Config {
             certificate_file: Some(certificate),
             key_file: Some(key),

@@ -1,19 +1,23 @@
-//! A site that `bessemer init` sets up: a member, a conductor and an image cache on each host, and
-//! a manager that keeps the host's files and further services in line with the ledger.
+//! `bessemer init` and `bessemer serve`: a member, a conductor, an image cache and the host manager
+//! on each host of a site.
 
-mod certificates;
 mod configs;
-mod dnsmasq;
+mod context;
 mod init;
-mod manager;
-mod nats;
-mod place;
 mod ready;
-mod record;
-mod secrets;
 mod serve;
-mod systemd;
 
+pub(crate) use self::context::refresh_context;
 pub(crate) use self::init::Init;
-pub(crate) use self::place::refresh_context;
 pub(crate) use self::serve::Serve;
+use crate::failure::Failure;
+
+impl From<bessemer_host::Error> for Failure {
+    fn from(error: bessemer_host::Error) -> Self {
+        match error {
+            bessemer_host::Error::Cluster(error) => error.into(),
+            error if error.is_refusal() => Self::refused(error.to_string()),
+            error => Self::failed(error.to_string()),
+        }
+    }
+}

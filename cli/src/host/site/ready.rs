@@ -3,22 +3,18 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bessemer_client::Error;
+use bessemer_client::{Client, Error};
 use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::site::ports;
+use bessemer_host::files::{HostDirs, Membership};
+use bessemer_host::manager::is_retired;
 use bessemer_proto::v1;
 
-use super::place::{Membership, Place};
+use super::configs;
 use crate::failure::{Exit, Failure};
-use crate::session::Session;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-/// A host's certificates pass TLS, so members refuse them only when it is retired.
-pub(super) fn is_retired(error: &Error) -> bool {
-    error.reason() == Some("UNAUTHENTICATED")
-}
 
 pub(super) fn explain(error: Error) -> Failure {
     if !is_retired(&error) {
@@ -38,14 +34,14 @@ pub(super) async fn in_time<T>(
 }
 
 /// Asks the others first: a new member cannot answer for the cluster.
-pub(super) fn session(place: &Place, own: &Membership) -> Result<Session, Failure> {
-    place.session(own.addresses().rev(), own.cluster_id)
+pub(super) fn client(dirs: &HostDirs, own: &Membership) -> Result<Client, Failure> {
+    Ok(dirs.client(own.addresses().rev(), own.cluster_id)?)
 }
 
 /// Makes this host's member a voter.
-pub(super) async fn until_voter(session: &Session, own: &Membership) -> Result<(), Failure> {
+pub(super) async fn until_voter(client: &Client, own: &Membership) -> Result<(), Failure> {
     let members = loop {
-        match session.client.list_members(v1::ListMembersRequest {}).await {
+        match client.list_members(v1::ListMembersRequest {}).await {
             Ok(response) if !response.members.is_empty() => break response.members,
             Ok(_) | Err(Error::Unreachable { .. }) => tokio::time::sleep(POLL_INTERVAL).await,
             Err(error) => return Err(explain(error)),
@@ -61,8 +57,8 @@ pub(super) async fn until_voter(session: &Session, own: &Membership) -> Result<(
         .hint("delete this host's configuration and data, and join again")),
         Some(member) if member.voter => Ok(()),
         _ => {
-            session.client.add_member(v1::AddMemberRequest { id, address }).await?;
-            crate::commands::cluster::promote(session, id, true, None).await.map(drop)
+            client.add_member(v1::AddMemberRequest { id, address }).await?;
+            crate::commands::cluster::promote(client, id, true, None).await.map(drop)
         }
     }
 }
@@ -70,12 +66,11 @@ pub(super) async fn until_voter(session: &Session, own: &Membership) -> Result<(
 /// Waits until the conductor is online, and the manager has registered the host. The latter is
 /// impossible while older members run.
 pub(super) async fn until_registered(
-    place: &Place,
-    session: &Session,
+    dirs: &HostDirs,
+    client: &Client,
     id: u64,
 ) -> Result<(), Failure> {
-    let conductor = place.conductor_config()?.0.id;
-    let client = &session.client;
+    let conductor = configs::conductor(dirs)?.0.id;
     let is_ready = async || {
         let conductors = client.list_conductors(v1::ListConductorsRequest {}).await?.conductors;
         if !conductors.iter().any(|it| it.id == conductor && it.online) {

@@ -1,19 +1,22 @@
 //! `bessemer serve`: the services of one host in one process.
 
 use bessemer_hardware::fake::AgentRunner;
+use bessemer_host::certificates::{self, Renew};
+use bessemer_host::files::HostDirs;
+use bessemer_host::manager::{self, Mode};
 use bessemer_runtime::{chain, telemetry};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::place::Place;
-use super::{manager, ready, systemd};
+use super::configs::{self, InProcess};
+use super::ready;
 use crate::failure::{Exit, Failure};
 use crate::output::print;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Serve {
     #[command(flatten)]
-    place: Place,
+    dirs: HostDirs,
     /// Run only the host manager, because the other services have processes of their own. A new
     /// host joins its cluster only without this option
     #[arg(long)]
@@ -38,16 +41,12 @@ async fn retry(wait: impl AsyncFn() -> Result<(), Failure>) -> Result<(), Failur
 impl Serve {
     /// Runs until a signal comes or a service ends, which stops the others.
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let mut logs = self.place.member_config()?.0.telemetry;
         if self.manager_only {
-            logs = telemetry::Config { filter: logs.filter, ..telemetry::Config::default() };
+            return Ok(Box::pin(manager::run_process(self.dirs, Box::new(InProcess))).await?);
         }
+        let logs = configs::member(&self.dirs)?.0.telemetry;
         let _telemetry = telemetry::init("bessemer", &logs).map_err(failed("telemetry"))?;
         let stop = bessemer_runtime::on_signal().map_err(failed("signals"))?;
-        if self.manager_only {
-            let uses_systemd = systemd::runs(&self.place);
-            return Box::pin(manager::run(self.place, uses_systemd, stop)).await;
-        }
         let mut services = JoinSet::new();
         let first = Box::pin(self.supervise(&mut services, &stop)).await;
         stop.cancel();
@@ -60,12 +59,12 @@ impl Serve {
         services: &mut JoinSet<Result<(), Failure>>,
         stop: &CancellationToken,
     ) -> Result<(), Failure> {
-        let place = &self.place;
-        let own = place.membership()?;
-        super::certificates::renew(place, &own, super::certificates::Renew::Due)?;
-        let (member, options) = place.member_config()?;
-        let (conductor, conductor_options) = place.conductor_config()?;
-        let (cache, cache_binding) = place.cache_config()?;
+        let dirs = &self.dirs;
+        let own = dirs.membership()?;
+        certificates::renew(dirs, &own, Renew::Due)?;
+        let (member, options) = configs::member(dirs)?;
+        let (conductor, conductor_options) = configs::conductor(dirs)?;
+        let (cache, cache_binding) = configs::cache(dirs)?;
         let cache = bessemer_image_cache::start_with(cache, &cache_binding, stop.clone())
             .await
             .map_err(failed("image cache"))?;
@@ -74,14 +73,18 @@ impl Serve {
             .await
             .map_err(failed("member"))?;
         services.spawn(async { member.stopped().await.map_err(failed("member")) });
+        let joined = CancellationToken::new();
+        let mode = Mode::Embedded(joined.clone());
+        let manager = manager::run(dirs.clone(), Box::new(InProcess), mode, stop.clone());
+        services.spawn(async { Ok(manager.await?) });
 
         // Before the conductor, whose id would be another host's if the member's is.
-        let session = ready::session(place, &own)?;
+        let client = ready::client(dirs, &own)?;
         tokio::select! {
             Some(ended) = services.join_next() => return ended.map_err(failed("serve"))?,
-            voter = retry(async || ready::until_voter(&session, &own).await) => voter?,
+            voter = retry(async || ready::until_voter(&client, &own).await) => voter?,
         }
-        services.spawn(manager::run(place.clone(), false, stop.clone()));
+        joined.cancel();
         let agent =
             conductor.fake.as_ref().map(|fake| fake.agent_program.clone()).unwrap_or_default();
         let conductor = bessemer_conductor::start_with_options(
@@ -97,7 +100,7 @@ impl Serve {
             Ok(())
         });
         let announce = async {
-            retry(async || ready::until_registered(place, &session, own.id).await).await?;
+            retry(async || ready::until_registered(dirs, &client, own.id).await).await?;
             print("ready\n").ok();
             std::future::pending().await
         };

@@ -6,6 +6,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bessemer_domain::FeatureLevel;
+use bessemer_host::files::record::{Record, from_json};
+use bessemer_host::files::secrets::Secrets;
+use bessemer_host::files::{self, Access, HostDirs, Membership};
+use bessemer_host::{Error, certificates, manager};
 use bessemer_proto::{message, v1};
 use bessemer_runtime::tls::{self, Transport};
 use tonic::Code;
@@ -13,11 +17,6 @@ use tonic::Code;
 use super::Setup;
 use crate::failure::{Exit, Failure};
 use crate::files::join_token::{self, JoinToken};
-use crate::host::pki::Kind;
-use crate::host::site::place::{self, Membership, Place, cannot};
-use crate::host::site::record::{Record, from_json};
-use crate::host::site::secrets::Secrets;
-use crate::host::site::{certificates, manager};
 
 const DEADLINE: Duration = Duration::from_secs(15);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -37,7 +36,7 @@ impl Ticket {
         if !text.trim().starts_with(join_token::PREFIX) {
             let neither =
                 || Failure::refused("--join is neither a join token nor an existing file");
-            text = place::read(argument)?.ok_or_else(neither)?;
+            text = files::read(argument)?.ok_or_else(neither)?;
         }
         if text.trim().starts_with(join_token::PREFIX) {
             return Ok(Self::Token(text.trim().parse()?));
@@ -49,10 +48,10 @@ impl Ticket {
     pub(super) fn check_same_site(&self, own: &Secrets) -> Result<(), Failure> {
         let (authority, hosts) = match self {
             Self::Token(token) => (token.authority, &token.hosts),
-            Self::File(secrets) => (secrets.authority()?.fingerprint()?, &secrets.hosts),
+            Self::File(secrets) => (secrets.authority()?.fingerprint(), &secrets.hosts),
         };
         let knows_a_host = own.hosts.len() > 1 && hosts.iter().any(|it| own.hosts.contains(it));
-        if knows_a_host || authority == own.authority()?.fingerprint()? {
+        if knows_a_host || authority == own.authority()?.fingerprint() {
             return Ok(());
         }
         Err(Failure::refused("--join is of another site than the one that this host belongs to"))
@@ -73,12 +72,12 @@ impl Ticket {
 
 /// The file's keys only authenticate the host. They may be stale, so they stay out of its files.
 async fn with_file(secrets: Secrets, address: IpAddr) -> Result<Setup, Failure> {
-    let scratch = tempfile::tempdir().map_err(cannot("write to", &std::env::temp_dir()))?;
-    let place = Place { dir: Some(scratch.path().to_owned()) };
-    std::fs::create_dir(place.etc()).map_err(cannot("write to", scratch.path()))?;
-    place.update("ca.pem", &secrets.ca_certificate, Kind::Public)?;
-    certificates::issue_admin(&place, &secrets.authority()?, 0)?;
-    let client = place.session(secrets.hosts.clone(), None)?.client;
+    let scratch = tempfile::tempdir().map_err(Error::file("write to", &std::env::temp_dir()))?;
+    let dirs = message!(HostDirs { dir: Some(scratch.path().to_owned()) });
+    std::fs::create_dir(dirs.etc()).map_err(Error::file("write to", scratch.path()))?;
+    dirs.update("ca.pem", &secrets.ca_certificate, Access::Public)?;
+    certificates::issue_for_join(&dirs, &secrets.authority()?)?;
+    let client = dirs.client(secrets.hosts.clone(), None)?;
     let status = client
         .get_status(v1::GetStatusRequest {})
         .await
@@ -88,7 +87,7 @@ async fn with_file(secrets: Secrets, address: IpAddr) -> Result<Setup, Failure> 
     let own = Membership::alone(id, address).among(&members);
     if status.feature_level >= FeatureLevel::HOLDS_SITE.0 {
         let hosts: Vec<_> = own.others.into_values().collect();
-        return fetch(&place.transport("admin")?, &hosts, address, String::new()).await;
+        return fetch(&dirs.transport("admin")?, &hosts, address, String::new()).await;
     }
     if let Some((id, _)) = own.others.iter().find(|(_, host)| **host == address) {
         return Err(Failure::refused(format!("member {id} has address {address} already"))
@@ -135,7 +134,7 @@ fn setup(response: v1::JoinResponse, address: IpAddr) -> Result<Setup, Failure> 
     let site = response.site.unwrap_or_default();
     let own = Membership::alone(site.host_id, address).among(&site.members);
     Ok(Setup {
-        own: Membership { cluster_id: site.cluster_id.parse().ok(), ..own },
+        own: own.in_cluster(site.cluster_id.parse().ok()),
         secrets: Secrets::parse(&response.keys, "from the site".as_ref())?,
         record: Some(Record::new(from_json(&response.rotations, "the site's response")?)),
     })

@@ -9,21 +9,20 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use bessemer_domain::model::site::{Credential, Site, ports, settings};
+use bessemer_host::certificates::{self, Renew};
+use bessemer_host::files::record::{self, PENDING_FILE, Record};
+use bessemer_host::files::secrets::{self, Secrets};
+use bessemer_host::files::{Access, HostDirs, Membership, Service};
+use bessemer_host::plan::edit::{self, Merge};
+use bessemer_host::plan::{dnsmasq, nats, rotation, templates};
+use bessemer_host::systemd::{self, USER};
+use bessemer_host::{Error, manager};
 use bessemer_proto::v1::ListMembersRequest;
 
-use super::certificates::{self, Renew};
-use super::configs::{self, Host, Merge};
-use super::place::{Membership, Place, cannot};
-use super::record::{self, PENDING_FILE, Record};
-use super::secrets::{self, Secrets};
-use super::{dnsmasq, manager, ready, systemd};
+use super::{configs, context, ready};
 use crate::commands::cluster::recover::accepts_connections;
 use crate::failure::Failure;
-use crate::host::pki::Kind;
 use crate::output::print;
-
-/// The user of the package's services.
-const USER: &str = "bessemer";
 
 const CONFIGS: [&str; 3] = ["api.toml", "conductor.toml", "image-cache.toml"];
 
@@ -75,7 +74,7 @@ pub(crate) struct Init {
     #[arg(long, value_name = "DIR")]
     ramdisk_dir: Option<PathBuf>,
     #[command(flatten)]
-    place: Place,
+    dirs: HostDirs,
     /// Write the files, and start nothing
     #[arg(long)]
     no_start: bool,
@@ -91,13 +90,14 @@ struct Setup {
 
 impl Init {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let place = &self.place;
+        let dirs = &self.dirs;
         let existing = self.check()?;
         let settings = self.settings()?;
         let ramdisk_dir = self.ramdisk_dir()?;
-        for dir in [place.etc(), place.var().join("dnsmasq")] {
-            std::fs::create_dir_all(&dir)
-                .map_err(|it| cannot("create", &dir)(it).hint("run it as root, or give --dir"))?;
+        for dir in [dirs.etc(), dirs.var().join("dnsmasq")] {
+            std::fs::create_dir_all(&dir).map_err(|it| {
+                Failure::from(Error::file("create", &dir)(it)).hint("run it as root, or give --dir")
+            })?;
         }
         let mut restoration = None;
         let setup = match (&self.restore, &existing) {
@@ -114,11 +114,11 @@ impl Init {
         let changed = self.write(setup, ramdisk_dir.as_deref())?;
         // After the files, which keep the member from founding a cluster if this fails.
         if let Some(restoration) = restoration {
-            restoration.run(place, &own)?;
+            restoration.run(dirs, &own)?;
         }
-        let starts = !self.no_start && systemd::runs(place);
+        let starts = !self.no_start && systemd::runs(dirs);
         if starts {
-            Box::pin(start::start(place, &own, &changed, settings)).await?;
+            Box::pin(start::start(dirs, &own, &changed, settings)).await?;
         } else {
             self.defer(&own, settings)?;
         }
@@ -127,7 +127,7 @@ impl Init {
 
     /// Refuses what would fail later or harm an existing site, before anything is written.
     fn check(&self) -> Result<Option<Membership>, Failure> {
-        let Self { address, place, .. } = self;
+        let Self { address, dirs, .. } = self;
         if address.is_unspecified() || std::net::UdpSocket::bind((*address, 0)).is_err() {
             return Err(Failure::refused(format!(
                 "--address {address} is not an address of this host"
@@ -135,13 +135,13 @@ impl Init {
             .hint("`ip -brief address` lists them"));
         }
         for name in CONFIGS.iter().chain(&SERVICE_FILES).chain(&[dnsmasq::FILE, "admin-key.pem"]) {
-            place
-                .read(name)
-                .map_err(|it| it.hint("nothing was changed; repair the file, and repeat"))?;
+            dirs.read(name).map_err(|it| {
+                Failure::from(it).hint("nothing was changed; repair the file, and repeat")
+            })?;
         }
-        let has_own = place.file(secrets::FILE).exists();
+        let has_own = dirs.file(secrets::FILE).exists();
         if let Some(foreign) =
-            CONFIGS.map(|name| place.file(name)).iter().find(|it| it.exists() && !has_own)
+            CONFIGS.map(|name| dirs.file(name)).iter().find(|it| it.exists() && !has_own)
         {
             return Err(Failure::refused(format!(
                 "{} was not written by `bessemer init`",
@@ -149,8 +149,8 @@ impl Init {
             ))
             .hint("move the configurations away if this host runs no cluster, or give --dir"));
         }
-        if !place.file("api.toml").exists() {
-            let data = place.var().join("api");
+        if !dirs.file("api.toml").exists() {
+            let data = dirs.var().join("api");
             if restore::has_data(&data) {
                 return Err(Failure::refused(format!(
                     "{} holds a member's data, and its configuration is missing",
@@ -160,7 +160,8 @@ impl Init {
             }
             return Ok(None);
         }
-        let own = place.membership()?;
+        configs::member(dirs)?;
+        let own = dirs.membership()?;
         if own.address != *address {
             let hint = if self.restore.is_some() {
                 "move the directory away, and give it with --keys"
@@ -170,7 +171,7 @@ impl Init {
             return Err(Failure::refused(format!(
                 "this host was set up as {} in {}, and its address cannot change",
                 own.address,
-                place.etc().display()
+                dirs.etc().display()
             ))
             .hint(hint));
         }
@@ -197,9 +198,9 @@ impl Init {
         let site = site_with(&values);
         site.check_network_boot().map_err(|invalid| Failure::refused(invalid.to_string()))?;
         if let Some(range) = site.setting(settings::BOOT_RANGE) {
-            dnsmasq::check(self.address, &range)?;
+            manager::check_network_boot(self.address, &range)?;
         }
-        if self.nats.as_deref() == Some("hosts") && !Path::new(super::nats::PROGRAM).exists() {
+        if self.nats.as_deref() == Some("hosts") && !Path::new(nats::PROGRAM).exists() {
             return Err(Failure::refused("--nats hosts needs a NATS server")
                 .hint("apt-get install nats-server"));
         }
@@ -220,7 +221,7 @@ impl Init {
     }
 
     async fn found_or_join(&self) -> Result<Setup, Failure> {
-        let etc = self.place.etc();
+        let etc = self.dirs.etc();
         let present = Secrets::read(&etc)?;
         let ticket = match &self.join {
             Some(argument) => join::Ticket::read(argument)?,
@@ -239,24 +240,23 @@ impl Init {
             }
         };
         let setup = Box::pin(ticket.join(self.address)).await?;
-        setup.secrets.check_replaces(&self.place)?;
+        setup.secrets.check_replaces(&self.dirs)?;
         Ok(setup)
     }
 
     async fn repeat(&self, own: &Membership) -> Result<Setup, Failure> {
-        let secrets = Secrets::read(&self.place.etc())?;
+        let secrets = Secrets::read(&self.dirs.etc())?;
         if let Some(argument) = &self.join {
             join::Ticket::read(argument)?.check_same_site(&secrets)?;
         }
         let mut own = own.clone();
-        certificates::renew(&self.place, &own, Renew::Due)?;
+        certificates::renew(&self.dirs, &own, Renew::Due)?;
         let running =
             own.addresses().find(|it| accepts_connections(SocketAddr::new(*it, ports::MEMBER)));
         if let Some(running) = running {
             let client = self
-                .place
-                .session(std::iter::once(running).chain(own.addresses()), own.cluster_id)?
-                .client;
+                .dirs
+                .client(std::iter::once(running).chain(own.addresses()), own.cluster_id)?;
             let members =
                 client.list_members(ListMembersRequest {}).await.map_err(ready::explain)?.members;
             // A member that is not in the cluster yet knows none.
@@ -270,58 +270,59 @@ impl Init {
     /// Writes the host's files. Returns the units whose configuration has changed.
     fn write(&self, setup: Setup, ramdisk_dir: Option<&Path>) -> Result<Vec<String>, Failure> {
         let Setup { own, mut secrets, record } = setup;
-        let place = &self.place;
+        let dirs = &self.dirs;
         secrets.hosts = own.all().into_values().collect();
-        secrets.write(place)?;
+        secrets.write(dirs)?;
         certificates::renew(
-            place,
+            dirs,
             &own,
             if record.is_some() { Renew::NewHost } else { Renew::Due },
         )?;
-        if place.dir.is_none() && systemd::run("id", &[USER]).is_ok() {
+        if dirs.dir.is_none() && systemd::run("id", &[USER]).is_ok() {
             for name in SERVICE_FILES {
-                systemd::run("chown", &[USER, &place.file(name).to_string_lossy()])?;
+                systemd::run("chown", &[USER, &dirs.file(name).to_string_lossy()])?;
             }
         }
         if let Some(record) = record {
             if let Some(login) = record.rotations.get(&Credential::NatsLogin) {
-                place.update_for_services(manager::NATS_LOGIN, &login.value)?;
+                dirs.update(rotation::NATS_LOGIN, &login.value, Access::Services)?;
             }
-            record.write(place)?;
+            record.write(dirs)?;
         }
         let merge = Merge::Init { sets_ramdisk: self.ramdisk_dir.is_some() };
         let mut changed = Vec::new();
-        for (service, new) in (Host { own: &own, place, ramdisk_dir }).files() {
-            let name = format!("{service}.toml");
-            let text = place
-                .read(&name)?
-                .map_or_else(|| new.clone(), |old| configs::merged(&old, &new, merge));
-            if place.update(&name, &text, Kind::Public)? {
-                changed.push(format!("bessemer-{service}"));
+        for service in Service::ALL {
+            let mut text = templates::render(service, &own, dirs, ramdisk_dir);
+            if let Some(old) = dirs.read(service.file())? {
+                text = edit::merged(service, &old, &text, merge)?;
+            }
+            if dirs.update(service.file(), &text, Access::Public)? {
+                changed.push(service.program().to_owned());
             }
         }
-        crate::files::context::make_current("site", place.context(own.addresses()))?;
+        crate::files::context::make_current("site", context::of(dirs, &own))?;
         Ok(changed)
     }
 
     /// Leaves the settings for the manager, which submits them once the site runs.
     fn defer(&self, own: &Membership, settings: BTreeMap<String, String>) -> Result<(), Failure> {
-        let place = &self.place;
+        let dirs = &self.dirs;
         if settings.is_empty() {
             return Ok(());
         }
         let site = site_with(&settings);
         if site.setting(settings::BOOT_RANGE).is_some()
             && own.others.is_empty()
-            && !place.file(dnsmasq::FILE).exists()
-            && let Some(text) = dnsmasq::render(place, &site, own.address, (0, 1), "")
+            && !dirs.file(dnsmasq::FILE).exists()
+            && let Some(text) = dnsmasq::render(dirs, &site, own.address, (0, 1), "")
         {
-            place.update(dnsmasq::FILE, &text, Kind::Public)?;
+            dirs.update(dnsmasq::FILE, &text, Access::Public)?;
         }
         let mut pending: BTreeMap<_, _> =
-            record::read_json(place, PENDING_FILE)?.unwrap_or_default();
+            record::read_json(dirs, PENDING_FILE)?.unwrap_or_default();
         pending.extend(settings);
-        place.update(PENDING_FILE, &record::to_json(&pending), Kind::Secret).map(drop)
+        dirs.update(PENDING_FILE, &record::to_json(&pending), Access::Secret)?;
+        Ok(())
     }
 
     fn print_summary(
@@ -330,9 +331,9 @@ impl Init {
         has_started: bool,
         needs_restart: bool,
     ) -> Result<(), Failure> {
-        let etc = self.place.etc().display().to_string();
+        let etc = self.dirs.etc().display().to_string();
         let dir = self
-            .place
+            .dirs
             .dir
             .as_ref()
             .map(|dir| format!(" --dir {}", dir.display()))
@@ -353,7 +354,7 @@ impl Init {
         if own.others.len() == 1 {
             lines.push("Two hosts must both be up. Add a third.".to_owned());
         }
-        if !self.place.read("conductor.toml")?.is_some_and(|text| text.contains("\nramdisk_dir")) {
+        if !self.dirs.read("conductor.toml")?.is_some_and(|text| text.contains("\nramdisk_dir")) {
             eprintln!(
                 "warning: no deploy ramdisk was found, so machines cannot be cleaned or deployed \
                  yet; build one, and repeat with --ramdisk-dir"

@@ -7,16 +7,17 @@ use std::path::{Path, PathBuf};
 use bessemer_api::MemberId;
 use bessemer_api::backup::{self, Restored, SoleMember};
 use bessemer_domain::model::site::{Credential, Host, HostState, Phase, Site, SiteCommand, ports};
+use bessemer_host::files::record::Record;
+use bessemer_host::files::secrets::{Secrets, key_lines};
+use bessemer_host::files::{HostDirs, Membership, hosts_among};
+use bessemer_host::systemd;
 use bessemer_runtime::chain;
 
 use super::{Init, Setup};
 use crate::commands::cluster::backup::{at, keys_needed, refusal};
 use crate::commands::cluster::recover;
 use crate::failure::Failure;
-use crate::host::site::place::{Membership, Place, hosts_among};
-use crate::host::site::record::Record;
-use crate::host::site::secrets::{Secrets, key_lines};
-use crate::host::site::systemd;
+use crate::host::site::configs;
 use crate::output::print;
 
 const ACTOR: &str = "init";
@@ -46,7 +47,7 @@ impl Init {
         let highest =
             header.members.iter().map(|(id, _)| id.0).chain(site.hosts.keys().copied()).max();
         let mut next_id = highest.unwrap_or(0) + 1;
-        let given = Secrets::read(&self.keys.clone().unwrap_or_else(|| self.place.etc()))?;
+        let given = Secrets::read(&self.keys.clone().unwrap_or_else(|| self.dirs.etc()))?;
         let is_given = |host: &Host| given.hosts.contains(&host.address);
         if !given.hosts.is_empty() && !site.hosts.is_empty() && !site.hosts.values().any(is_given) {
             eprintln!(
@@ -72,11 +73,11 @@ impl Init {
             if is_other {
                 return Err(Failure::refused(format!(
                     "{} is not that of a host in the backup",
-                    self.place.etc().display()
+                    self.dirs.etc().display()
                 ))
                 .hint("move the directory away; if it has the site's keys, give it with --keys"));
             }
-            let data = self.place.member_config()?.0.data_dir;
+            let data = configs::member(&self.dirs)?.0.data_dir;
             if has_data(&data) {
                 return Err(Failure::refused(format!("{} is not empty", data.display())).hint(
                     "stop the services and move it away; or continue with its data by --recover",
@@ -103,10 +104,9 @@ impl Init {
         if site.rotations.contains_key(&Credential::NatsLogin) && existing.is_none() {
             eprintln!("warning: no backup holds the NATS login; set nats.url again, with it");
         }
-        secrets.check_replaces(&self.place)?;
-        stop_services(&self.place)?;
-        let own =
-            Membership { cluster_id: Some(cluster_id), ..Membership::alone(id, self.address) };
+        secrets.check_replaces(&self.dirs)?;
+        stop_services(&self.dirs)?;
+        let own = Membership::alone(id, self.address).in_cluster(Some(cluster_id));
         let record = existing.is_none().then(|| Record::new(BTreeMap::new()));
         Ok((Setup { own, secrets, record }, Restoration { backup: path.to_owned(), lost }))
     }
@@ -155,10 +155,10 @@ impl Init {
         if own.others.is_empty() {
             return Err(Failure::refused("this host is the only one, and needs no recovery"));
         }
-        let secrets = Secrets::read(&self.place.etc())?;
+        let secrets = Secrets::read(&self.dirs.etc())?;
         check_down(&own.others)?;
-        stop_services(&self.place)?;
-        let data = self.place.member_config()?.0.data_dir;
+        stop_services(&self.dirs)?;
+        let data = configs::member(&self.dirs)?.0.data_dir;
         let (restored, _) =
             Box::pin(recover::recover(&data, ACTOR, keep_only(own, &own.others))).await?;
         print_result(&restored)?;
@@ -167,10 +167,10 @@ impl Init {
 }
 
 impl Restoration {
-    pub(super) fn run(self, place: &Place, own: &Membership) -> Result<(), Failure> {
+    pub(super) fn run(self, dirs: &HostDirs, own: &Membership) -> Result<(), Failure> {
         let address = SocketAddr::new(own.address, ports::MEMBER).to_string();
         let member = SoleMember { id: MemberId(own.id), address: &address };
-        let data = place.member_config()?.0.data_dir;
+        let data = configs::member(dirs)?.0.data_dir;
         let restored =
             backup::restore_with(&self.backup, &data, member, ACTOR, keep_only(own, &self.lost));
         print_result(&restored.map_err(|error| refusal(&error))?)
@@ -191,8 +191,8 @@ fn check_down(hosts: &BTreeMap<u64, IpAddr>) -> Result<(), Failure> {
     )
 }
 
-fn stop_services(place: &Place) -> Result<(), Failure> {
-    if systemd::runs(place) {
+fn stop_services(dirs: &HostDirs) -> Result<(), Failure> {
+    if systemd::runs(dirs) {
         systemd::systemctl(
             &[&["stop", systemd::MANAGER, "bessemer-nats"], &systemd::SERVICES[..]].concat(),
         )?;

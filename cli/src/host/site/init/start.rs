@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bessemer_client::Client;
 use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::site::{Service, Site, settings};
+use bessemer_host::files::record::from_json;
+use bessemer_host::files::{HostDirs, Membership};
+use bessemer_host::manager;
+use bessemer_host::systemd::{self, systemctl};
 use bessemer_proto::{message, v1};
 use tokio::time::sleep;
 
 use crate::failure::Failure;
-use crate::host::site::place::{Membership, Place};
 use crate::host::site::ready::{self, POLL_INTERVAL};
-use crate::host::site::record::from_json;
-use crate::host::site::systemd::{self, systemctl};
-use crate::host::site::{dnsmasq, manager};
-use crate::session::Session;
 
 /// The manager reads new settings within a second, and acts on them within another.
 const MANAGER_DELAY: Duration = Duration::from_secs(3);
@@ -23,7 +23,7 @@ const MANAGER_DELAY: Duration = Duration::from_secs(3);
 const MEMBER_REFUSED: &str = "78";
 
 pub(super) async fn start(
-    place: &Place,
+    dirs: &HostDirs,
     own: &Membership,
     changed: &[String],
     set: BTreeMap<String, String>,
@@ -32,19 +32,16 @@ pub(super) async fn start(
         systemctl(&["enable", unit])?;
         systemctl(&[if changed.iter().any(|it| it == unit) { "restart" } else { "start" }, unit])?;
     }
-    let session = ready::session(place, own)?;
+    let client = ready::client(dirs, own)?;
     let wait = async {
-        ready::until_voter(&session, own).await?;
+        ready::until_voter(&client, own).await?;
         systemctl(&["enable", "--now", systemd::MANAGER])?;
-        ready::until_registered(place, &session, own.id).await?;
+        ready::until_registered(dirs, &client, own.id).await?;
         if !set.is_empty() {
-            session
-                .client
-                .update_site_settings(message!(v1::UpdateSiteSettingsRequest { set }))
-                .await?;
+            client.update_site_settings(message!(v1::UpdateSiteSettingsRequest { set })).await?;
         }
         sleep(MANAGER_DELAY).await;
-        until_services_run(place, &session, own).await?;
+        until_services_run(dirs, &client, own).await?;
         systemd::SERVICES.into_iter().try_for_each(|unit| {
             systemctl(&["is-active", unit]).map(drop).map_err(|_| stopped(unit))
         })
@@ -73,26 +70,24 @@ fn stopped(unit: &str) -> Failure {
 
 /// Waits for the optional services that the site has given to this host.
 async fn until_services_run(
-    place: &Place,
-    session: &Session,
+    dirs: &HostDirs,
+    client: &Client,
     own: &Membership,
 ) -> Result<(), Failure> {
-    if session.client.get_status(v1::GetStatusRequest {}).await?.feature_level
-        < FeatureLevel::HOLDS_SITE.0
+    if client.get_status(v1::GetStatusRequest {}).await?.feature_level < FeatureLevel::HOLDS_SITE.0
     {
         return Ok(());
     }
-    let view = session
-        .client
+    let view = client
         .sync_host(message!(v1::SyncHostRequest { address: own.address.to_string() }))
         .await?;
     let site: Site = from_json(&String::from_utf8_lossy(&view.site), "the site")?;
-    if let Some(Err(failure)) =
-        site.setting(settings::BOOT_RANGE).map(|it| dnsmasq::check(own.address, &it))
+    if let Some(Err(error)) =
+        site.setting(settings::BOOT_RANGE).map(|it| manager::check_network_boot(own.address, &it))
     {
-        eprintln!("warning: this host does not serve network boot: {}", failure.message());
+        eprintln!("warning: this host does not serve network boot: {error}");
     }
-    let mut client = manager::client(&place.transport("member")?, own.address)?;
+    let mut client = manager::client(&dirs.transport("member")?, own.address)?;
     for (service, name) in
         [(Service::Nats, manager::NATS), (Service::NetworkBoot, manager::NETWORK_BOOT)]
     {

@@ -1,21 +1,23 @@
 //! The configuration of a host's NATS server.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use bessemer_domain::model::site::{Service, Site, ports};
+use bessemer_domain::model::site::{Service, ports, settings};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::place::{Membership, Place, cannot};
-use super::record::to_json;
-use crate::failure::Failure;
+use super::{Action, DaemonPlan, View};
+use crate::Error;
+use crate::files::record::to_json;
+use crate::files::secrets::Secrets;
+use crate::files::{Access, HostDirs, Snapshot};
 
-pub(super) const FILE: &str = "nats.conf";
-pub(super) const PROGRAM: &str = "/usr/sbin/nats-server";
+pub const FILE: &str = "nats.conf";
+pub const PROGRAM: &str = "/usr/sbin/nats-server";
 
 const ROUTE_PORT: u16 = 6222;
-const STORE_PREFIX: &str = "store-";
+pub(crate) const STORE_PREFIX: &str = "store-";
 
 /// A subscriber can read the stream and manage consumers, but not change either stream or events.
 const SUBSCRIBER_SUBJECTS: [&str; 8] = [
@@ -30,45 +32,61 @@ const SUBSCRIBER_SUBJECTS: [&str; 8] = [
 ];
 
 /// Derived from the authority's key, so all hosts agree, and it is replaced with the authority.
-fn password(place: &Place, user: &str) -> Result<String, Failure> {
-    let key = place.read("ca-key.pem")?.ok_or_else(|| Failure::failed("ca-key.pem is missing"))?;
+pub(crate) fn password(files: &Snapshot, user: &str) -> Result<String, Error> {
+    let key = Some(Secrets::of(files)?.ca_key).filter(|it| !it.is_empty());
+    let key = key.ok_or_else(|| Error::Missing(files.path("ca-key.pem")))?;
     Ok(hex::encode(&Sha256::digest(format!("nats/{user}/{}", key.trim()))[..24]))
 }
 
-/// Every host needs them, also one that runs no server.
-pub(super) fn write_passwords(place: &Place) -> Result<(), Failure> {
-    for user in ["publisher", "subscriber", "dashboard"] {
-        place.update_for_services(
-            &format!("nats-{user}-password"),
-            &(password(place, user)? + "\n"),
-        )?;
+/// Whether a host with the program offers to run it. `by_default` is false for a host of version
+/// 0.1.0, and for one with a `[nats]` of its own.
+pub(crate) fn is_offered(view: &View, by_default: bool) -> bool {
+    // Its slot and its stream stay while events go elsewhere.
+    let has_slot = view.site.servers(Service::Nats).any(|(id, _)| id == view.own.id);
+    view.site.commanded(settings::NATS_URL.name).map_or(by_default, |it| it == "hosts" || has_slot)
+}
+
+pub(crate) fn plan(dirs: &HostDirs, view: &View, files: &Snapshot) -> Result<DaemonPlan, Error> {
+    let mut plan = DaemonPlan::OFF;
+    if view.site.value(settings::NATS_URL.name) != "hosts"
+        || !view.site.slots.contains_key(&Service::Nats)
+    {
+        return Ok(plan);
     }
-    Ok(())
+    // Every host needs them, also one that runs no server.
+    for user in ["publisher", "subscriber", "dashboard"] {
+        let name = format!("nats-{user}-password");
+        plan.actions.push(Action::write(&name, password(files, user)? + "\n", Access::Services));
+    }
+    if let Some(Server { config, store }) = Server::of(dirs, view, files)? {
+        plan.runs = true;
+        plan.stops = files.text(FILE)? != config;
+        // A stream of another topology, or from before a restore, is published again.
+        plan.actions.extend(plan.stops.then_some(Action::SetOtherStoresAside(store)));
+        plan.actions.push(Action::write(FILE, config, Access::Services));
+    }
+    Ok(plan)
 }
 
 /// This host's server.
-pub(super) struct Server {
-    pub(super) config: String,
+struct Server {
+    config: String,
     store: PathBuf,
 }
 
 impl Server {
     /// `None` if the host has no slot. JetStream knows its peers by name, so a replacement that is
     /// named after the same slot takes over the lost server's replicas.
-    pub(super) fn of(
-        place: &Place,
-        site: &Site,
-        own: &Membership,
-        history: &str,
-    ) -> Result<Option<Self>, Failure> {
+    fn of(dirs: &HostDirs, view: &View, files: &Snapshot) -> Result<Option<Self>, Error> {
+        let View { site, own, history } = view;
         let servers: Vec<_> = site.servers(Service::Nats).collect();
         let Some(slot) = servers.iter().position(|(id, _)| *id == own.id) else { return Ok(None) };
         let store =
-            place.var().join(format!("nats/{STORE_PREFIX}{history}-{slot}-of-{}", servers.len()));
+            dirs.var().join(format!("nats/{STORE_PREFIX}{history}-{slot}-of-{}", servers.len()));
         let tls = json!({
-            "cert_file": place.file("member.pem"),
-            "key_file": place.file("member-key.pem"),
-            "ca_file": place.file("ca.pem"),
+            "cert_file": dirs.file("member.pem"),
+            "key_file": dirs.file("member-key.pem"),
+            "ca_file": dirs.file("ca.pem"),
         });
         let mut config = json!({
             "server_name": format!("bessemer-{}", slot + 1),
@@ -78,15 +96,15 @@ impl Server {
             "jetstream": { "store_dir": store },
             "tls": tls,
             "authorization": { "users": [
-                { "user": "publisher", "password": password(place, "publisher")? },
+                { "user": "publisher", "password": password(files, "publisher")? },
                 {
                     "user": "subscriber",
-                    "password": password(place, "subscriber")?,
+                    "password": password(files, "subscriber")?,
                     "permissions": { "publish": SUBSCRIBER_SUBJECTS },
                 },
                 {
                     "user": "dashboard",
-                    "password": password(place, "dashboard")?,
+                    "password": password(files, "dashboard")?,
                     "permissions": {
                         "publish": { "deny": [">"] },
                         "subscribe": ["bessemer.summaries.>"],
@@ -95,7 +113,7 @@ impl Server {
             ] },
         });
         if servers.len() > 1 {
-            let password = password(place, "route")?;
+            let password = password(files, "route")?;
             let route = |address| {
                 format!("nats://route:{password}@{}", SocketAddr::new(address, ROUTE_PORT))
             };
@@ -108,28 +126,12 @@ impl Server {
             });
         }
         // The server restarts when this text changes, and so also for new certificates.
-        let certificates =
-            [place.read("member.pem")?, place.read("ca.pem")?].map(Option::unwrap_or_default);
+        let certificates = [files.text("member.pem")?, files.text("ca.pem")?];
         let digest = hex::encode(&Sha256::digest(certificates.concat())[..8]);
         let config = format!(
             "# Generated for the certificates {digest}; changes are lost.\n{}\n",
             to_json(&config)
         );
         Ok(Some(Self { config, store }))
-    }
-
-    /// Moves the stream of another topology, or from before a restore, to `previous`. The
-    /// conductors publish it again from the ledger.
-    pub(super) fn set_other_store_aside(&self) -> Result<(), Failure> {
-        let entries = self.store.parent().and_then(|it| Path::read_dir(it).ok());
-        for entry in entries.into_iter().flatten().flatten() {
-            let path = entry.path();
-            if path != self.store && entry.file_name().to_string_lossy().starts_with(STORE_PREFIX) {
-                let previous = path.with_file_name("previous");
-                std::fs::remove_dir_all(&previous).ok();
-                std::fs::rename(&path, previous).map_err(cannot("move", &path))?;
-            }
-        }
-        Ok(())
     }
 }

@@ -1,18 +1,18 @@
 //! The configuration of dnsmasq, for DHCP and TFTP.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::Path;
 
-use bessemer_domain::model::site::{Site, settings};
+use bessemer_domain::model::site::{Service, Site, settings};
 
-use super::place::Place;
-use crate::failure::Failure;
+use super::{Action, DaemonPlan, View};
+use crate::Error;
+use crate::files::{Access, HostDirs, Snapshot};
 
-pub(super) const FILE: &str = "dnsmasq.conf";
-pub(super) const PROGRAM: &str = "/usr/sbin/dnsmasq";
+pub const FILE: &str = "dnsmasq.conf";
+pub const PROGRAM: &str = "/usr/sbin/dnsmasq";
 
 /// Where Debian's package `ipxe` has its files.
-const IPXE_DIR: &str = "/usr/lib/ipxe";
+pub(crate) const IPXE_DIR: &str = "/usr/lib/ipxe";
 
 const BEGIN: &str =
     "# Generated from the site settings network_boot.*. Add your own lines at the end.";
@@ -52,28 +52,57 @@ const RELEASED_LINES: [&str; 15] = [
 /// Without it, dnsmasq would name its own host as the router.
 const NO_ROUTER: &str = "dhcp-option=option:router";
 
-/// Refuses a range that this host cannot serve.
-pub(super) fn check(address: IpAddr, range: &str) -> Result<(), Failure> {
-    let IpAddr::V4(address) = address else {
-        return Err(Failure::refused("network boot needs an IPv4 --address"));
-    };
-    if let Some(missing) = [PROGRAM, IPXE_DIR].into_iter().find(|it| !Path::new(it).exists()) {
-        return Err(Failure::refused(format!(
-            "network boot needs {missing} (packages dnsmasq-base and ipxe)"
-        )));
-    }
+/// The reason that a host cannot serve a range.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Unservable {
+    #[error("network boot needs an IPv4 --address")]
+    Ipv6,
+    #[error("network boot needs {0} (packages dnsmasq-base and ipxe)")]
+    NotInstalled(&'static str),
+    #[error("the range {0} includes this host's address")]
+    IncludesHost(String),
+    #[error("the range {0} is outside the subnet of {1}, which `ip -brief address` shows")]
+    OtherSubnet(String, Ipv4Addr),
+}
+
+/// Refuses a range that this host cannot serve. `routes` is /proc/net/route.
+pub(crate) fn check(address: IpAddr, range: &str, routes: &str) -> Result<(), Unservable> {
+    let IpAddr::V4(address) = address else { return Err(Unservable::Ipv6) };
     let Some((first, last)) = settings::address_range(range) else { return Ok(()) };
     if (first..=last).contains(&address) {
-        return Err(Failure::refused(format!("the range {range} includes this host's address")));
+        return Err(Unservable::IncludesHost(range.to_owned()));
     }
-    let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
-    if !share_a_link(&routes, [address, first, last]) {
-        return Err(Failure::refused(format!(
-            "the range {range} is outside the subnet of {address}"
-        ))
-        .hint("`ip -brief address` shows the subnet"));
+    if !share_a_link(routes, [address, first, last]) {
+        return Err(Unservable::OtherSubnet(range.to_owned(), address));
     }
     Ok(())
+}
+
+/// `None` if the file is of version 0.1.0 or the operator's own, and applies as it is.
+pub(crate) fn plan(
+    dirs: &HostDirs,
+    view: Option<&View>,
+    files: &Snapshot,
+) -> Result<Option<DaemonPlan>, Error> {
+    let unmanaged = files.get(FILE)?.filter(|text| !text.contains(BEGIN));
+    let is_set = view.is_some_and(|it| it.site.commanded(settings::BOOT_RANGE.name).is_some());
+    if unmanaged.is_some() && !is_set {
+        return Ok(None);
+    }
+    let Some(View { site, own, .. }) = view else { return Ok(Some(DaemonPlan::default())) };
+    let servers: Vec<_> = site.servers(Service::NetworkBoot).map(|(id, _)| id).collect();
+    let slot = site
+        .setting(settings::BOOT_RANGE)
+        .and_then(|_| servers.iter().position(|id| *id == own.id));
+    let existing = files.text(FILE)?;
+    let text = slot.and_then(|it| render(dirs, site, own.address, (it, servers.len()), existing));
+    let Some(text) = text else { return Ok(Some(DaemonPlan::OFF)) };
+    let mut plan = DaemonPlan { stops: text != existing, actions: Vec::new(), runs: true };
+    plan.actions
+        .extend(unmanaged.map(|old| Action::write("dnsmasq.conf.old", old, Access::Public)));
+    plan.actions.push(Action::write(FILE, text, Access::Public));
+    Ok(Some(plan))
 }
 
 /// Whether one route without a gateway covers all addresses. `routes` is /proc/net/route.
@@ -87,11 +116,6 @@ fn share_a_link(routes: &str, addresses: [Ipv4Addr; 3]) -> bool {
         Some(addresses.iter().all(|address| address.to_bits() & mask == network))
     };
     addresses.iter().all(Ipv4Addr::is_loopback) || routes.lines().any(|it| covers(it) == Some(true))
-}
-
-/// Whether the file is of version 0.1.0, or the operator's own.
-pub(super) fn is_unmanaged(text: &str) -> bool {
-    !text.contains(BEGIN)
 }
 
 /// The `index`th of `count` disjoint parts of a range. The servers share no leases.
@@ -121,8 +145,8 @@ fn own_lines(existing: &str) -> Vec<&str> {
 }
 
 /// The file of the `index`th of `count` servers; `None` if the range has no address left for it.
-pub(super) fn render(
-    place: &Place,
+pub fn render(
+    dirs: &HostDirs,
     site: &Site,
     address: IpAddr,
     (index, count): (usize, usize),
@@ -132,7 +156,7 @@ pub(super) fn render(
     let conductor = format!("http://{address}:6387/v1");
     let mut lines = vec![
         format!("{BEGIN}\nport=0\nlisten-address={address}\nbind-interfaces"),
-        format!("dhcp-leasefile={}", place.var().join("dnsmasq/leases").display()),
+        format!("dhcp-leasefile={}", dirs.var().join("dnsmasq/leases").display()),
         format!("enable-tftp\ntftp-root={IPXE_DIR}\ndhcp-userclass=set:ipxe,iPXE"),
     ];
     if let Some(range) = settings::address_range(site.value(settings::BOOT_RANGE.name)) {
@@ -198,7 +222,7 @@ mod tests {
         let mut site = Site::default();
         site.set([(settings::BOOT_RANGE.name.into(), Some("10.0.7.100,10.0.7.200".into()))].into());
         let render = |old: &str| {
-            render(&Place { dir: None }, &site, [10, 0, 7, 5].into(), (0, 1), old).unwrap()
+            render(&HostDirs { dir: None }, &site, [10, 0, 7, 5].into(), (0, 1), old).unwrap()
         };
         let own = "dhcp-option=option:router,10.0.7.1\ndhcp-range=10.0.8.8,10.0.8.9\n";
         let first = render(&format!("port=0\ndhcp-range=10.0.7.8,10.0.7.9,12h\n{own}"));

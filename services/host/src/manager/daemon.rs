@@ -3,14 +3,16 @@
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::failure::Failure;
-use crate::host::site::systemd::systemctl;
+use crate::Error;
+use crate::systemd::systemctl;
 
 /// A program that has not stayed up for this long after its start has failed.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Daemon {
     unit: Option<&'static str>,
+    program: &'static str,
+    arguments: Vec<String>,
     child: Option<Child>,
     /// Whether the manager has stopped it.
     is_stopped: bool,
@@ -20,15 +22,28 @@ pub(super) struct Daemon {
 }
 
 impl Daemon {
-    pub(super) const fn new(unit: Option<&'static str>) -> Self {
-        Self { unit, child: None, is_stopped: false, pid: None, down_since: None }
+    pub(super) fn new(
+        unit: Option<&'static str>,
+        program: &'static str,
+        arguments: &[&str],
+    ) -> Self {
+        let arguments = arguments.iter().map(|it| (*it).to_owned()).collect();
+        Self {
+            unit,
+            program,
+            arguments,
+            child: None,
+            is_stopped: false,
+            pid: None,
+            down_since: None,
+        }
     }
 
     /// Starts it if necessary. Returns whether the same process has run since the previous call.
-    pub(super) fn ensure(&mut self, command: &[&str]) -> Result<bool, Failure> {
+    pub(super) fn ensure(&mut self) -> Result<bool, Error> {
         let pid = match self.unit {
             Some(unit) => self.ensure_unit(unit)?,
-            None => Some(self.ensure_child(command)?),
+            None => Some(self.ensure_child()?),
         };
         if std::mem::replace(&mut self.pid, pid) == pid && pid.is_some() {
             self.down_since = None;
@@ -41,14 +56,14 @@ impl Daemon {
             || "the output of `bessemer serve`".to_owned(),
             |unit| format!("`journalctl -u {unit}`"),
         );
-        Err(Failure::failed(format!("{} does not stay up; see {log}", command[0])))
+        Err(Error::Exits { program: self.program, log })
     }
 
     pub(super) fn is_disabled(&self) -> bool {
         self.unit.is_some_and(|unit| systemctl(&["is-enabled", unit]).is_err())
     }
 
-    fn ensure_unit(&mut self, unit: &str) -> Result<Option<u32>, Failure> {
+    fn ensure_unit(&mut self, unit: &str) -> Result<Option<u32>, Error> {
         // Never enabled: a host that was replaced while it was down must not serve when it boots.
         self.is_stopped = false;
         if self.pid.is_none() {
@@ -64,7 +79,7 @@ impl Daemon {
             .filter(|pid| *pid != 0))
     }
 
-    fn ensure_child(&mut self, command: &[&str]) -> Result<u32, Failure> {
+    fn ensure_child(&mut self) -> Result<u32, Error> {
         if let Some(child) = &mut self.child
             && matches!(child.try_wait(), Ok(None))
         {
@@ -75,10 +90,12 @@ impl Daemon {
         self.end_child();
         let mut shell = Command::new("/bin/sh");
         std::os::unix::process::CommandExt::process_group(&mut shell, 0);
-        let child =
-            shell.args(["-c", script, "sh"]).args(command).stdin(Stdio::piped()).spawn().map_err(
-                |error| Failure::failed(format!("cannot start {}: {error}", command[0])),
-            )?;
+        let child = shell
+            .args(["-c", script, "sh", self.program])
+            .args(&self.arguments)
+            .stdin(Stdio::piped())
+            .spawn()
+            .map_err(Error::file("start", self.program.as_ref()))?;
         Ok(self.child.insert(child).id())
     }
 
@@ -89,7 +106,7 @@ impl Daemon {
         }
     }
 
-    pub(super) fn stop(&mut self) -> Result<(), Failure> {
+    pub(super) fn stop(&mut self) -> Result<(), Error> {
         self.end_child();
         if let Some(unit) = self.unit.filter(|_| !self.is_stopped) {
             systemctl(&["disable", "--now", unit])?;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_access::GuardLayer;
-use bessemer_client::Error;
 use bessemer_domain::model::site::{Credential, Host, Phase, ports};
 use bessemer_proto::v1::host_service_client::HostServiceClient;
 use bessemer_proto::v1::host_service_server::{HostService, HostServiceServer};
@@ -18,12 +17,12 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use tower::Layer;
 
-use super::{Manager, View, credentials};
-use crate::failure::Failure;
-use crate::host::site::dnsmasq;
-use crate::host::site::place::url;
-use crate::host::site::record::to_json;
-use crate::host::site::secrets::Secrets;
+use super::{Manager, check_network_boot, credentials, follow};
+use crate::Error;
+use crate::files::record::to_json;
+use crate::files::secrets::Secrets;
+use crate::files::url;
+use crate::plan::View;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -33,37 +32,25 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// Requests are small, and anyone can send `Join`.
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 
-pub(in crate::host::site) fn client(
-    transport: &Transport,
-    host: IpAddr,
-) -> Result<HostServiceClient<Channel>, Failure> {
-    let endpoint = transport
-        .endpoint(&url(host, ports::MANAGER))
-        .map_err(|it| Failure::failed(it.to_string()))?;
+pub fn client(transport: &Transport, host: IpAddr) -> Result<HostServiceClient<Channel>, Error> {
+    let endpoint = transport.endpoint(&url(host, ports::MANAGER))?;
     Ok(HostServiceClient::new(
         transport.channel(&endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(TIMEOUT)),
     ))
 }
 
-pub(super) async fn serve(manager: Arc<Manager>, host: IpAddr) -> Result<(), Failure> {
-    let address = SocketAddr::new(host, ports::MANAGER);
+pub(super) async fn serve(manager: Arc<Manager>) -> Result<(), Error> {
+    let address = SocketAddr::new(manager.own().address, ports::MANAGER);
     let listener = tokio::net::TcpListener::bind(address)
         .await
-        .map_err(|error| Failure::failed(format!("cannot listen on {address}: {error}")))?;
-    let listener = manager.place.transport("member")?.grpc(listener);
+        .map_err(|error| Error::Listen { address, error })?;
+    let listener = manager.dirs.transport("member")?.grpc(listener);
     let guard = GuardLayer(manager.guard.clone());
     let routes = Routes::new(
         HostServiceServer::from_arc(manager).max_decoding_message_size(REQUEST_BYTES_MAX),
     );
-    // In a task, so that it responds while the manager waits for systemd or a disk.
-    let mut task = tokio::task::JoinSet::new();
-    task.spawn(server::serve(
-        listener,
-        Protocol::GRPC,
-        guard.layer(routes.prepare()),
-        CancellationToken::new(),
-    ));
-    task.join_all().await;
+    let service = guard.layer(routes.prepare());
+    server::serve(listener, Protocol::GRPC, service, CancellationToken::new()).await;
     Ok(())
 }
 
@@ -83,11 +70,11 @@ impl HostService for Manager {
     ) -> Result<Response<v1::CheckChangeResponse>, Status> {
         let v1::CheckChangeRequest { credential, boot_range, .. } = request.into_inner();
         let checked = if credential.is_empty() {
-            self.place.membership().and_then(|own| dnsmasq::check(own.address, &boot_range))
+            check_network_boot(self.own().address, &boot_range)
         } else {
-            credentials::check(&self.place, parse(&credential)?)
+            credentials::check(&self.dirs, parse(&credential)?)
         };
-        checked.map_err(|failure| Status::failed_precondition(failure.message()))?;
+        checked.map_err(|error| Status::failed_precondition(error.to_string()))?;
         Ok(Response::new(v1::CheckChangeResponse::default()))
     }
 
@@ -99,11 +86,11 @@ impl HostService for Manager {
         let credential = parse(&credential)?;
         // Another host may already have fetched the value of a request that is retried.
         if self.value(credential, &rotation_id).await.is_none() {
-            let value = credentials::generate(&self.place, credential, &rotation_id, value)
+            let value = credentials::generate(&self.dirs, credential, &rotation_id, value)
                 .map_err(unavailable)?;
             let mut record = self.record.lock().await;
             record.drafts.insert(credential, (rotation_id, value));
-            record.write(&self.place).map_err(unavailable)?;
+            record.write(&self.dirs).map_err(unavailable)?;
         }
         Ok(Response::new(v1::CredentialValue::default()))
     }
@@ -132,19 +119,22 @@ impl HostService for Manager {
         if request.get_ref().token.is_empty() && !is_from_host(&request, 0) {
             return Err(Status::permission_denied("joining needs a token"));
         }
-        let View { own, client, .. } = self.registered()?;
-        let site = client.add_host(request.into_inner()).await.map_err(|error| match error {
-            Error::Refused(refusal) => Status::new(refusal.code, refusal.message.clone()),
-            error => Status::unavailable(error.to_string()),
-        })?;
-        let latest = View::parse(&own, &client, &site).map_err(unavailable)?.site;
+        let View { own, .. } = self.registered()?;
+        let site =
+            self.client().add_host(request.into_inner()).await.map_err(|error| match error {
+                bessemer_client::Error::Refused(refusal) => {
+                    Status::new(refusal.code, refusal.message.clone())
+                }
+                error => Status::unavailable(error.to_string()),
+            })?;
+        let latest = follow::parse_view(&own, &site).map_err(unavailable)?.site;
         let record = self.record.lock().await;
         if !latest.rotations.iter().all(|(credential, it)| {
             it.phase == Phase::Staged || record.has_applied(*credential, it)
         }) {
             return Err(Status::unavailable("this host does not have the current keys yet"));
         }
-        let mut secrets = Secrets::read(&self.place.etc()).map_err(unavailable)?;
+        let mut secrets = Secrets::read(&self.dirs.etc()).map_err(unavailable)?;
         secrets.authority().map_err(unavailable)?;
         // The ledger has the tokens.
         secrets.tokens.clear();
@@ -172,6 +162,6 @@ fn parse(name: &str) -> Result<Credential, Status> {
         .ok_or_else(|| Status::invalid_argument(format!("no credential `{name}`")))
 }
 
-fn unavailable(failure: Failure) -> Status {
-    Status::unavailable(failure.message())
+fn unavailable(error: Error) -> Status {
+    Status::unavailable(error.to_string())
 }

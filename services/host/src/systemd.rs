@@ -3,28 +3,32 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::place::Place;
-use crate::failure::Failure;
+use crate::Error;
+use crate::files::HostDirs;
 
-pub(super) const MANAGER: &str = "bessemer-host";
-pub(super) const SERVICES: [&str; 3] =
-    ["bessemer-image-cache", "bessemer-api", "bessemer-conductor"];
+/// The user of the package's services.
+pub const USER: &str = "bessemer";
+
+pub const MANAGER: &str = "bessemer-host";
+pub const SERVICES: [&str; 3] = ["bessemer-image-cache", "bessemer-api", "bessemer-conductor"];
 
 /// Whether the units exist, and use these directories.
-pub(super) fn runs(place: &Place) -> bool {
-    place.dir.is_none()
+pub fn runs(dirs: &HostDirs) -> bool {
+    dirs.dir.is_none()
         && Path::new("/run/systemd/system").is_dir()
         && systemctl(&["cat", MANAGER]).is_ok()
 }
 
-pub(super) fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
+pub fn systemctl(arguments: &[&str]) -> Result<String, Error> {
     run("systemctl", arguments)
 }
 
 /// Runs a program, and returns its output.
-pub(super) fn run(program: &str, arguments: &[&str]) -> Result<String, Failure> {
-    let failed =
-        |reason: &str| Failure::failed(format!("{program} {}: {reason}", arguments.join(" ")));
+pub fn run(program: &str, arguments: &[&str]) -> Result<String, Error> {
+    let failed = |reason: &str| Error::Program {
+        command: format!("{program} {}", arguments.join(" ")),
+        reason: reason.to_owned(),
+    };
     let output =
         Command::new(program).args(arguments).output().map_err(|it| failed(&it.to_string()))?;
     if !output.status.success() {

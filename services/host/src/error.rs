@@ -1,0 +1,79 @@
+//! The errors of a host's files and of the manager's tasks.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use bessemer_runtime::telemetry::TelemetryError;
+use bessemer_runtime::tls::{InvalidTls, InvalidUrl};
+
+use crate::plan::dnsmasq::Unservable;
+
+/// Each message is complete without its source, because `doctor` shows it as one line.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    #[error("cannot {action} {}: {error}", path.display())]
+    File { action: &'static str, path: PathBuf, error: io::Error },
+    #[error("{} does not exist", .0.display())]
+    Missing(PathBuf),
+    /// A file or message with unusable content. `reason` continues the sentence.
+    #[error("{subject} {reason}")]
+    Invalid { subject: String, reason: String },
+    #[error("{} holds other keys; move its files away, and repeat the command", .0.display())]
+    OtherKeys(PathBuf),
+    #[error("{file} is not updated, because its service would not start with it: {reason}")]
+    NotUpdated { file: &'static str, reason: String },
+    #[error(transparent)]
+    Tls(#[from] InvalidTls),
+    #[error(transparent)]
+    Url(#[from] InvalidUrl),
+    #[error(transparent)]
+    Endpoint(#[from] bessemer_client::InvalidEndpoint),
+    #[error(transparent)]
+    NetworkBoot(#[from] Unservable),
+    #[error(transparent)]
+    Cluster(#[from] bessemer_client::Error),
+    #[error("no certificate was made: {0}")]
+    Signing(rcgen::Error),
+    #[error("the authority expires at {0}; run `bessemer host rotate-authority`")]
+    AuthorityExpires(String),
+    #[error("no other host hands over {0}; open port 6384, or rotate again")]
+    CredentialUnavailable(String),
+    #[error("the backup is incomplete: {0}")]
+    Backup(String),
+    #[error("{command}: {reason}")]
+    Program { command: String, reason: String },
+    #[error("{program} does not stay up; see {log}")]
+    Exits { program: &'static str, log: String },
+    #[error("cannot listen on {address}: {error}")]
+    Listen { address: SocketAddr, error: io::Error },
+    #[error("cannot handle signals: {0}")]
+    Signals(io::Error),
+    #[error(transparent)]
+    Telemetry(#[from] TelemetryError),
+}
+
+impl Error {
+    /// For `map_err`.
+    pub fn file(action: &'static str, path: &Path) -> impl Fn(io::Error) -> Self {
+        move |error| Self::File { action, path: path.to_owned(), error }
+    }
+
+    pub(crate) fn invalid(subject: impl ToString, reason: impl Into<String>) -> Self {
+        Self::Invalid { subject: subject.to_string(), reason: reason.into() }
+    }
+
+    /// Whether the host's files or the caller's input are at fault, so that a retry cannot help.
+    #[must_use]
+    pub const fn is_refusal(&self) -> bool {
+        !matches!(
+            self,
+            Self::Signing(_)
+                | Self::Program { .. }
+                | Self::Listen { .. }
+                | Self::Signals(_)
+                | Self::Telemetry(_)
+        )
+    }
+}

@@ -1,0 +1,78 @@
+//! `host.json`, in which the manager records what it has applied, and `pending-settings.json`.
+
+use std::collections::BTreeMap;
+
+use bessemer_domain::model::site::{Credential, Rotation};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::{Access, HostDirs};
+use crate::Error;
+
+const FILE: &str = "host.json";
+const VERSION: u32 = 1;
+
+/// The site settings that `init` was given while the site was not running, by key.
+pub const PENDING_FILE: &str = "pending-settings.json";
+
+#[derive(Clone, Deserialize, Serialize)]
+#[expect(missing_debug_implementations, reason = "it holds keys")]
+#[non_exhaustive]
+pub struct Record {
+    version: u32,
+    /// Whether version 0.1.0 set the host up.
+    pub is_upgraded: bool,
+    pub rotations: BTreeMap<Credential, Applied>,
+    /// The id and value of rotations that this host has generated, until they are applied.
+    #[serde(default)]
+    pub drafts: BTreeMap<Credential, (String, String)>,
+}
+
+/// A rotation as far as this host has applied it, with the value that other hosts may fetch.
+#[derive(Clone, Deserialize, Serialize)]
+#[expect(missing_debug_implementations, reason = "it holds keys")]
+#[non_exhaustive]
+pub struct Applied {
+    pub rotation: Rotation,
+    pub value: String,
+}
+
+impl Record {
+    pub const fn new(rotations: BTreeMap<Credential, Applied>) -> Self {
+        Self { version: VERSION, is_upgraded: false, rotations, drafts: BTreeMap::new() }
+    }
+
+    pub fn read(dirs: &HostDirs) -> Result<Self, Error> {
+        let record = read_json(dirs, FILE)?
+            .unwrap_or_else(|| Self { is_upgraded: true, ..Self::new(BTreeMap::new()) });
+        if record.version != VERSION {
+            return Err(Error::invalid(
+                FILE,
+                format!("has version {}; upgrade this host", record.version),
+            ));
+        }
+        Ok(record)
+    }
+
+    pub fn write(&self, dirs: &HostDirs) -> Result<(), Error> {
+        dirs.update(FILE, &to_json(self), Access::Secret).map(drop)
+    }
+
+    pub fn has_applied(&self, credential: Credential, rotation: &Rotation) -> bool {
+        self.rotations.get(&credential).is_some_and(|applied| applied.rotation == *rotation)
+    }
+}
+
+pub fn read_json<T: DeserializeOwned>(dirs: &HostDirs, name: &str) -> Result<Option<T>, Error> {
+    dirs.read(name)?.map(|text| from_json(&text, &dirs.file(name).to_string_lossy())).transpose()
+}
+
+pub fn from_json<T: DeserializeOwned>(text: &str, what: &str) -> Result<T, Error> {
+    serde_json::from_str(text).map_err(|error| {
+        Error::invalid(what, format!("is malformed: {}", bessemer_runtime::without_value(&error)))
+    })
+}
+
+pub fn to_json(value: &impl Serialize) -> String {
+    serde_json::to_string_pretty(value).expect("all maps have text keys")
+}

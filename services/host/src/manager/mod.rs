@@ -1,0 +1,152 @@
+//! The host manager. It reads the site from the ledger once a second, and brings this host's keys,
+//! certificates, files and optional services in line. Each task fails on its own, and `doctor`
+//! shows the error.
+
+mod actions;
+mod backups;
+mod credentials;
+mod daemon;
+mod follow;
+mod local;
+mod retirement;
+mod server;
+mod services;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bessemer_client::Client;
+use bessemer_proto::v1;
+use bessemer_runtime::telemetry;
+use tokio::sync::{Mutex, watch};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+pub use self::retirement::is_retired;
+pub use self::server::client;
+use self::services::Services;
+pub use self::services::{NATS, NETWORK_BOOT, check_network_boot};
+use crate::certificates::{self, Renew};
+use crate::checks::Checks;
+use crate::files::record::Record;
+use crate::files::{HostDirs, Membership, Service, Snapshot};
+use crate::plan::View;
+use crate::{Error, systemd};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The way in which the host's other services run.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Mode {
+    /// As the package's units.
+    Systemd,
+    /// As processes that the manager does not control.
+    Separate,
+    /// In this process. The token is cancelled once the member has joined its cluster.
+    Embedded(CancellationToken),
+}
+
+struct Manager {
+    dirs: HostDirs,
+    checks: Box<dyn Checks>,
+    /// Locked while keys and certificates are read or written.
+    record: Mutex<Record>,
+    /// The latest membership, and a client of those members.
+    members: watch::Sender<(Membership, Client)>,
+    /// `None` until the host is registered.
+    view: watch::Sender<Option<View>>,
+    status: watch::Sender<v1::HostStatus>,
+    guard: bessemer_access::Guard,
+}
+
+/// Runs the manager as a process of its own, until a signal comes or the host is retired.
+pub async fn run_process(dirs: HostDirs, checks: Box<dyn Checks>) -> Result<(), Error> {
+    let mut logs = telemetry::Config::default();
+    logs.filter = dirs.config(Service::Member)?.telemetry.filter.unwrap_or(logs.filter);
+    let _telemetry = telemetry::init(systemd::MANAGER, &logs)?;
+    let stop = bessemer_runtime::on_signal().map_err(Error::Signals)?;
+    let mode = if systemd::runs(&dirs) { Mode::Systemd } else { Mode::Separate };
+    run(dirs, checks, mode, stop).await
+}
+
+/// Runs until it is stopped, or the host is retired.
+pub async fn run(
+    dirs: HostDirs,
+    checks: Box<dyn Checks>,
+    mode: Mode,
+    stop: CancellationToken,
+) -> Result<(), Error> {
+    let manager = Arc::new(Manager::new(dirs, checks)?);
+    let uses_systemd = matches!(mode, Mode::Systemd);
+    let mut services = Services::new(&manager.dirs, uses_systemd);
+    // Separate tasks, so that one which waits for systemd or a disk does not hold up the others.
+    let mut tasks = JoinSet::new();
+    tasks.spawn(server::serve(Arc::clone(&manager)));
+    tasks.spawn(follow::run(Arc::clone(&manager), mode));
+    tasks.spawn(follow::submit_pending(Arc::clone(&manager)));
+    tasks.spawn(local::maintain_keys(Arc::clone(&manager)));
+    tasks.spawn(backups::run(Arc::clone(&manager)));
+    tokio::select! {
+        () = stop.cancelled() => return Ok(()),
+        Some(ended) = tasks.join_next() => return ended.expect("a task of the manager has panicked"),
+        () = Box::pin(services.run(&manager)) => {}
+        () = Box::pin(retirement::until_refused(&manager)) => {}
+    }
+    tracing::warn!("this host has been retired; stopping its services");
+    services.stop()?;
+    if uses_systemd {
+        systemd::systemctl(&[&["disable", "--now"], &systemd::SERVICES[..]].concat())?;
+        systemd::systemctl(&["disable", systemd::MANAGER])?;
+    }
+    Ok(())
+}
+
+impl Manager {
+    fn new(dirs: HostDirs, checks: Box<dyn Checks>) -> Result<Self, Error> {
+        let own = dirs.membership()?;
+        // `maintain_keys` repeats this, and reports an error.
+        certificates::renew(&dirs, &own, Renew::Due).ok();
+        let client = dirs.client(own.addresses(), own.cluster_id)?;
+        Ok(Self {
+            record: Mutex::new(Record::read(&dirs)?),
+            members: watch::Sender::new((own, client)),
+            view: watch::Sender::default(),
+            status: watch::Sender::default(),
+            guard: bessemer_access::Guard::holding(None, None),
+            dirs,
+            checks,
+        })
+    }
+
+    fn own(&self) -> Membership {
+        self.members.borrow().0.clone()
+    }
+
+    fn client(&self) -> Client {
+        self.members.borrow().1.clone()
+    }
+
+    fn view(&self) -> Option<View> {
+        self.view.borrow().clone()
+    }
+
+    /// The files at a moment when no rotation or renewal is halfway.
+    async fn snapshot(&self) -> Snapshot {
+        let _record = self.record.lock().await;
+        self.dirs.snapshot()
+    }
+
+    /// Records the result of a task, and logs an error when it is new.
+    fn report(&self, task: &str, result: Result<(), Error>) {
+        self.status.send_modify(|status| {
+            let previous = status.errors.remove(task);
+            let Err(error) = result else { return };
+            let error = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
+            if previous.as_ref() != Some(&error) {
+                tracing::warn!(task, error, "a task of the host manager fails");
+            }
+            status.errors.insert(task.to_owned(), error);
+        });
+    }
+}

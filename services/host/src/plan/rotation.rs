@@ -1,0 +1,73 @@
+//! The changes of a host's files in each phase of a rotation.
+
+use bessemer_domain::model::site::{Credential, Phase, Rotation};
+
+use super::Action;
+use crate::Error;
+use crate::files::record::from_json;
+use crate::files::secrets::key_lines;
+use crate::files::{Access, Snapshot};
+use crate::pki::{Authority, CA_FILE, CA_KEY_FILE, Certificate};
+
+pub const NATS_LOGIN: &str = "nats-login";
+
+pub(crate) fn plan(
+    files: &Snapshot,
+    credential: Credential,
+    rotation: &Rotation,
+    value: &str,
+) -> Result<Vec<Action>, Error> {
+    let phase = rotation.phase;
+    Ok(match credential {
+        Credential::Authority => authority(files, phase, value)?,
+        Credential::Certificates if phase == Phase::Complete => vec![Action::RenewCertificates],
+        Credential::Certificates => Vec::new(),
+        Credential::SealingKey => {
+            let first = (phase > Phase::Staged).then_some(rotation.id.as_str());
+            let keys = merged_keys(files.text("secret-keys")?, value, first);
+            vec![Action::write("secret-keys", keys, Access::Services)]
+        }
+        Credential::NatsLogin => vec![Action::write(NATS_LOGIN, value, Access::Services)],
+        _ => return Err(Error::invalid(credential.as_str(), "is unknown; upgrade the host")),
+    })
+}
+
+pub(super) fn authority(files: &Snapshot, phase: Phase, value: &str) -> Result<Vec<Action>, Error> {
+    let (certificate, key): (String, String) = from_json(value, "the new authority")?;
+    let present = files.text(CA_FILE)?;
+    let others = || Certificate::all(present).filter(|it| it.pem.trim() != certificate.trim());
+    let trust = |kept: String| Action::write(CA_FILE, certificate.clone() + &kept, Access::Public);
+    let mut actions = vec![trust(others().map(|it| it.pem).collect())];
+    if phase > Phase::Staged {
+        actions.push(Action::write(CA_KEY_FILE, key, Access::Secret));
+        actions.push(Action::RenewCertificates);
+    }
+    if phase == Phase::Complete {
+        // Authorities that the operator has added stay.
+        let added = others().filter(|it| !Authority::is_own_kind(&it.subject));
+        actions.push(trust(added.map(|it| it.pem).collect()));
+    }
+    Ok(actions)
+}
+
+/// All keys of both texts. None is ever dropped, because backups need them.
+fn merged_keys(present: &str, fetched: &str, first: Option<&str>) -> String {
+    let mut keys: Vec<_> = key_lines(present).collect();
+    keys.extend(key_lines(fetched).filter(|(name, _)| key_lines(present).all(|it| it.0 != *name)));
+    keys.sort_by_key(|(name, _)| Some(*name) != first);
+    let comments = present.lines().filter(|line| line.trim_start().starts_with('#'));
+    comments.chain(keys.into_iter().map(|(_, line)| line)).flat_map(|line| [line, "\n"]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_staged_key_seals_only_once_it_is_active_and_no_key_is_dropped() {
+        let fetched = "k3 C\nk2 B\nk1 A\n";
+        let staged = merged_keys("# note\nk1 A\nown X", fetched, None);
+        assert_eq!(staged, "# note\nk1 A\nown X\nk3 C\nk2 B\n");
+        assert_eq!(merged_keys(&staged, fetched, Some("k3")), "# note\nk3 C\nk1 A\nown X\nk2 B\n");
+    }
+}

@@ -1,0 +1,177 @@
+//! Tables of sites and files, with the plan for each.
+
+use std::path::Path;
+
+use bessemer_domain::model::site::Phase;
+use serde_json::json;
+
+use super::*;
+use crate::pki::{Authority, Certificate};
+
+const DIRS: HostDirs = HostDirs { dir: None };
+
+/// Host 1 of a site with this many hosts. `slots` run both optional services.
+pub(super) fn view(hosts: u8, slots: &[u64], settings: &[(&str, &str)]) -> View {
+    let mut own = Membership::alone(1, [10, 0, 0, 1].into()).in_cluster(Some(uuid::Uuid::max()));
+    own.others
+        .extend((2..=hosts).map(|id| (u64::from(id), std::net::IpAddr::from([10, 0, 0, id]))));
+    let mut site = json!({ "slots": { "nats": slots, "network_boot": slots } });
+    for (id, address) in own.all() {
+        site["hosts"][id.to_string()] =
+            json!({ "address": address, "state": "active", "services": [], "is_upgraded": false });
+    }
+    let mut site: Site = serde_json::from_value(site).unwrap();
+    site.set(settings.iter().map(|it| (it.0.to_owned(), Some(it.1.to_owned()))).collect());
+    View { own, site, history: "h".to_owned() }
+}
+
+pub(super) fn with_authority(authority: &Authority) -> Snapshot {
+    let mut files = Snapshot::default();
+    files.set("ca.pem", authority.certificate_pem());
+    files.set("ca-key.pem", &authority.key_pem());
+    files
+}
+
+fn apply(files: &mut Snapshot, actions: impl IntoIterator<Item = Action>) {
+    for action in actions {
+        match action {
+            Action::Write { name, content, .. } => files.set(&name, &content),
+            Action::Edit { service, new, .. } => files.set(service.file(), &new),
+            Action::RenewCertificates | Action::SetOtherStoresAside(_) => {}
+        }
+    }
+}
+
+fn template(service: Service, hosts: u8, ramdisk_dir: Option<&str>) -> String {
+    templates::render(service, &view(hosts, &[], &[]).own, &DIRS, ramdisk_dir.map(Path::new))
+}
+
+#[test]
+fn update_handles_every_spelling_of_a_file() {
+    // The operator's edit, the number of members afterwards, and whether `cluster_id` is set.
+    let cases = [
+        ("cluster_id =", "\"cluster_id\" =", 3, true),
+        ("cluster_id =", "\t'cluster_id'=", 3, true),
+        ("cluster_id =", "# cluster_id =", 3, false),
+        ("cluster_id =", "other =", 3, true),
+        ("members =", "# Rack 7\n\"members\" =", 3, true),
+        ("\" }]", "\" },\n]", 3, true),
+        ("] # updated by `bessemer init`\nimage", "]\nimage", 1, true),
+        (
+            "[tls]",
+            "note = \"\"\"\nmembers = [] # updated by `bessemer init`\n\"\"\"\n[tls]",
+            3,
+            true,
+        ),
+    ];
+    let grown = view(3, &[], &[]);
+    for (from, to, members, has_id) in cases {
+        let original = template(Service::Member, 1, None);
+        assert!(original.contains(from), "{from}");
+        let mut snapshot = Snapshot::default();
+        snapshot.set("api.toml", &original.replace(from, to));
+        let actions = files(&DIRS, &grown, &snapshot);
+        apply(&mut snapshot, actions.into_iter().map(Result::unwrap));
+
+        let text = snapshot.text("api.toml").unwrap();
+        let table: toml::Table = text.parse().unwrap();
+        assert_eq!(table["members"].as_array().unwrap().len(), members, "{text}");
+        assert_eq!(table.contains_key("cluster_id"), has_id, "{text}");
+        assert!(text.contains(to) || to.ends_with(",\n]"), "{text}");
+        let again = files(&DIRS, &grown, &snapshot);
+        assert!(!again.iter().any(|it| matches!(it, Ok(Action::Edit { .. }))), "{text}");
+    }
+}
+
+#[test]
+fn update_reports_a_broken_file_and_continues_with_the_others() {
+    let mut snapshot = Snapshot::default();
+    snapshot.set("api.toml", "member_id = 1\npassword = hunter2\n");
+    snapshot.set("conductor.toml", &template(Service::Conductor, 1, None));
+    let actions = files(&DIRS, &view(2, &[], &[]), &snapshot);
+    let [_, Err(error), Ok(Action::Edit { new, .. })] = &actions[..] else { panic!("{actions:?}") };
+    assert!(error.to_string().starts_with("api.toml is invalid in line 2"), "{error}");
+    assert!(!error.to_string().contains("hunter2"), "{error}");
+    assert!(new.contains("10.0.0.2:6385"), "{new}");
+}
+
+#[test]
+fn init_adds_only_what_the_operator_has_not_decided() {
+    let with = |dir| template(Service::Conductor, 1, dir);
+    let new = with(Some("/new"));
+    let released = new.replace("metrics_listen = \"10.0.0.1:9386\"\n", "");
+    let disabled = new.replace("metrics_listen", "#metrics_listen");
+    let init = Merge::Init { sets_ramdisk: false };
+    for (existing, merge, expected) in [
+        (&released, Merge::Membership, &released),
+        (&released, init, &new),
+        (&disabled, init, &disabled),
+        (&with(None), init, &new),
+        (&with(Some("/own")), init, &with(Some("/own"))),
+        (&with(Some("/own")), Merge::Init { sets_ramdisk: true }, &new),
+        (&template(Service::Conductor, 3, Some("/new")), init, &new),
+    ] {
+        let merged = edit::merged(Service::Conductor, existing, &new, merge).unwrap();
+        assert_eq!(merged.parse::<toml::Table>().unwrap(), expected.parse().unwrap(), "{existing}");
+    }
+}
+
+#[test]
+fn nats_runs_in_its_slot_and_restarts_only_for_a_change() {
+    let mut snapshot = with_authority(&Authority::for_site().unwrap());
+    let first = nats::plan(&DIRS, &view(1, &[1], &[]), &snapshot).unwrap();
+    apply(&mut snapshot, first.actions);
+    let mut renewed = snapshot.clone();
+    renewed.set("member.pem", "new");
+    let restored = View { history: "other".to_owned(), ..view(1, &[1], &[]) };
+    for (case, view, files, stops, runs) in [
+        ("unchanged", view(2, &[1], &[]), &snapshot, false, true),
+        ("new certificate", view(1, &[1], &[]), &renewed, true, true),
+        ("three servers", view(3, &[1, 2, 3], &[]), &snapshot, true, true),
+        ("restored", restored, &snapshot, true, true),
+        ("no slot", view(2, &[2], &[]), &snapshot, true, false),
+        ("off", view(1, &[1], &[("nats.url", "off")]), &snapshot, true, false),
+    ] {
+        let plan = nats::plan(&DIRS, &view, files).unwrap();
+        assert_eq!((plan.stops, plan.runs), (stops, runs), "{case}");
+    }
+}
+
+#[test]
+fn dnsmasq_follows_the_site_unless_its_file_is_the_operators() {
+    let proxy = [("network_boot.range", "proxy")];
+    let empty = Snapshot::default();
+    let mut own = empty.clone();
+    own.set(dnsmasq::FILE, "port=0\n");
+    // Whether it stops, the number of files written, and whether it runs.
+    for (case, view, files, expected) in [
+        ("no quorum", None, &empty, Some((false, 0, false))),
+        ("own file, no quorum", None, &own, None),
+        ("own file", Some(view(1, &[1], &[])), &own, None),
+        ("own file, saved first", Some(view(1, &[1], &proxy)), &own, Some((true, 2, true))),
+        ("slot", Some(view(1, &[1], &proxy)), &empty, Some((true, 1, true))),
+        ("no slot", Some(view(2, &[2], &proxy)), &empty, Some((true, 0, false))),
+        ("off", Some(view(1, &[1], &[])), &empty, Some((true, 0, false))),
+    ] {
+        let plan = dnsmasq::plan(&DIRS, view.as_ref(), files).unwrap();
+        assert_eq!(plan.map(|it| (it.stops, it.actions.len(), it.runs)), expected, "{case}");
+    }
+}
+
+#[test]
+fn rotation_trusts_the_new_authority_before_it_signs_with_it() {
+    let old = Authority::for_site().unwrap();
+    let new = Authority::for_site().unwrap();
+    let value = to_json(&(new.certificate_pem(), new.key_pem()));
+    for (phase, trusted, signer) in
+        [(Phase::Staged, 2, &old), (Phase::Active, 2, &new), (Phase::Complete, 1, &new)]
+    {
+        let mut files = with_authority(&old);
+        let actions = rotation::authority(&files, phase, &value).unwrap();
+        assert_eq!(actions.contains(&Action::RenewCertificates), phase != Phase::Staged);
+        apply(&mut files, actions);
+        assert_eq!(Certificate::all(files.text("ca.pem").unwrap()).count(), trusted);
+        let authority = Secrets::of(&files).unwrap().authority().unwrap();
+        assert_eq!(authority.fingerprint(), signer.fingerprint());
+    }
+}
