@@ -56,6 +56,8 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "SiteSetting",
     "SourceAccess",
     "DiskSpace",
+    "Clock",
+    "GetClockRequest",
     "BeginUploadRequest",
     "BeginUploadResponse",
     "EndUploadRequest",

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -40,7 +40,8 @@ impl TokenEntry {
     }
 
     pub(crate) fn holder_now(&self) -> Option<Identity> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let now =
+            bessemer_runtime::clock::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         self.expires_unix_seconds.is_none_or(|expires| now < expires).then(|| self.identity.clone())
     }
 }

@@ -1,6 +1,6 @@
 //! Has the cluster use what every member supports: the end of a rolling upgrade.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::{Command, CommandBody, FeatureLevel, State, Timestamp};
@@ -85,7 +85,7 @@ pub(crate) fn own_command(member: MemberId, body: CommandBody) -> Encoded {
     Encoded::new(Command::new(
         CommandId::new(Uuid::new_v4()),
         format!("member/{member}"),
-        Timestamp::from(SystemTime::now()),
+        Timestamp::from(bessemer_runtime::clock::now()),
         body,
     ))
 }

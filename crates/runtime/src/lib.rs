@@ -4,6 +4,7 @@
 //! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod backoff;
+pub mod clock;
 pub mod codec;
 pub mod config;
 pub mod contacts;

@@ -24,7 +24,7 @@ use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 use tower::Layer;
 
-use crate::background::{expiry, health, hosts, images, metrics, retention, site};
+use crate::background::{clocks, expiry, health, hosts, images, metrics, retention, site};
 use crate::config::Timing;
 use crate::operations::api::Api;
 use crate::operations::command_metrics::CommandMetrics;
@@ -385,6 +385,7 @@ async fn run(
 ) -> Result<(), ServeError> {
     let (reporter, health) = tonic_health::server::health_reporter();
     let mut tasks = JoinSet::new();
+    tasks.spawn(clocks::run(Arc::clone(&api)));
     tasks.spawn(expiry::run(Arc::clone(&api)));
     tasks.spawn(site::follow(Arc::clone(&api)));
     tasks.spawn(site::report_files(Arc::clone(&api)));

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_proto::v1::{NodeProgress, Progress};
@@ -26,7 +25,7 @@ struct Boards {
 impl ProgressBoard {
     /// Notes where a node's step stands now.
     pub(crate) fn note(&self, node: NodeId, progress: Progress) {
-        let progress = Progress { at: Some(SystemTime::now().into()), ..progress };
+        let progress = Progress { at: Some(bessemer_runtime::clock::now().into()), ..progress };
         self.lock().running.insert(node, progress);
         self.note_retry(node, None);
     }

@@ -16,7 +16,7 @@ impl State {
         if let Some(first) = self.first_outcome(command.id, command.fingerprint) {
             return (first, Vec::new());
         }
-        // Senders' clocks differ, but event timestamps must never decrease.
+        // Senders' clocks differ, but only `cluster.clock_corrected` sets the time back.
         self.now = self.now.max(command.at);
         let decided = self.refuse_late_repeat(command).and_then(|()| decide::decide(self, command));
         let (outcome, events) = match decided {

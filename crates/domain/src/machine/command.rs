@@ -620,6 +620,8 @@ pub enum CommandBody {
         /// The UUID of the Neutron port.
         id: String,
     },
+    /// Sets the ledger's time back to that of this command, after wrong clocks have advanced it.
+    CorrectClock {},
 }
 
 impl CommandBody {
@@ -688,6 +690,7 @@ impl CommandBody {
             Self::RecordImageDigest { .. } => "record_image_digest",
             Self::ForgetConductor { .. } => "forget_conductor",
             Self::AnnouncePublishing { .. } => "announce_publishing",
+            Self::CorrectClock {} => "correct_clock",
             Self::SetAutomatedClean { .. } => "set_automated_clean",
             Self::AnnounceHttpUrl { .. } => "announce_http_url",
             Self::AttachVif { .. } => "attach_vif",

@@ -131,6 +131,7 @@ impl CommandBody {
             | Self::RecordImageDigest { .. }
             | Self::ForgetConductor { .. }
             | Self::AnnouncePublishing { .. } => return FeatureLevel::HOLDS_SITE,
+            Self::CorrectClock {} => return FeatureLevel::CORRECTS_CLOCK,
             Self::AttachVif { .. } | Self::DetachVif { .. } => return FeatureLevel::MOVES_PORTS,
             Self::RecordCheckpoint { .. } => return FeatureLevel::RECORDS_PROGRESS,
             Self::ProvideAndDeploy { .. } => return FeatureLevel::CHAINS_DEPLOYMENTS,

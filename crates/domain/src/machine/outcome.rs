@@ -127,6 +127,11 @@ impl Outcomes {
         Some(first.outcome.clone().map_err(Arc::unwrap_or_clone))
     }
 
+    /// An outcome with a time in the future would keep all later ones from being evicted.
+    pub(crate) fn set_time_back(&mut self, to: Timestamp) {
+        self.oldest_first.iter_mut().for_each(|it| it.at = it.at.min(to));
+    }
+
     /// Records a new command's outcome, and evicts outcomes beyond the age or count limit. Returns
     /// the time of the newest evicted one.
     pub(crate) fn remember(

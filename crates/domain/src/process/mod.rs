@@ -1,6 +1,7 @@
 //! The logic of single processes, without their I/O. No other layer imports it.
 
 pub mod admission;
+pub mod clocks;
 pub mod lease;
 pub mod outbox;
 pub mod power_sync;

@@ -242,8 +242,9 @@ pub struct Begun {
 pub fn begun(node: &Node, now: Timestamp) -> Option<Begun> {
     let (_, _, planned) = node.current_step()?;
     match planned.status {
-        StepStatus::Running { attempt, until, .. } => {
-            Some(Begun { resume: attempt > 1, left: until.since(now) })
+        StepStatus::Running { attempt, started_at, until } => {
+            // A ledger whose time is ahead must not lengthen the step.
+            Some(Begun { resume: attempt > 1, left: until.since(now.max(started_at)) })
         }
         StepStatus::Pending | StepStatus::Done { .. } | StepStatus::Failed { .. } => None,
     }

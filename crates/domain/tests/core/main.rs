@@ -7,6 +7,7 @@ mod chassis;
 mod checkpoints;
 mod claims;
 mod cleaning;
+mod clock;
 mod deadlines;
 mod erasure;
 mod extended_deployments;

@@ -33,6 +33,10 @@ impl Store {
             let event = self.event(last)?;
             let record = EventRecord::decode(&event.record)
                 .map_err(|error| self.tree().corrupt(format!("event {last}"), error.to_string()))?;
+            // A wrong clock has stamped it, so the next file decides.
+            if record.at > before.max(bessemer_runtime::clock::now().into()) {
+                continue;
+            }
             // No event is older than the one in front of it.
             if record.at >= before {
                 break;

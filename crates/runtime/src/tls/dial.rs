@@ -51,13 +51,7 @@ impl Transport {
     pub fn channel(&self, endpoint: &Endpoint) -> Channel {
         match &self.0 {
             None => endpoint.connect_lazy(),
-            Some(secure) => {
-                let config = Arc::clone(&secure.asking_grpc);
-                endpoint.connect_with_connector_lazy(service_fn(move |uri: Uri| {
-                    let config = Arc::clone(&config);
-                    async move { Ok::<_, io::Error>(TokioIo::new(dial(config, &uri).await?)) }
-                }))
-            }
+            Some(secure) => lazy_channel(endpoint, Arc::clone(&secure.asking_grpc)),
         }
     }
 
@@ -103,12 +97,27 @@ pub(crate) fn public_channel(
     let config = Arc::new(config);
     let endpoint =
         Endpoint::from_shared(url.to_owned()).map_err(|_| "it is not a URL".to_owned())?;
-    Ok(endpoint.timeout(std::time::Duration::from_secs(10)).connect_with_connector_lazy(
-        service_fn(move |uri: Uri| {
-            let config = Arc::clone(&config);
-            async move { Ok::<_, io::Error>(TokioIo::new(dial(config, &uri).await?)) }
-        }),
-    ))
+    Ok(lazy_channel(&endpoint.timeout(std::time::Duration::from_secs(10)), config))
+}
+
+/// A gRPC channel on which neither side is authenticated, to a host with a wrong clock or a former
+/// authority. A request must hold no secret, and a response may only be reported.
+#[must_use]
+pub fn unauthenticated_channel(address: std::net::SocketAddr) -> Channel {
+    let mut config = ClientConfig::builder_with_protocol_versions(&[&rustls::version::TLS13])
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(super::trust::AnyServer))
+        .with_no_client_auth();
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    let endpoint = Endpoint::from_shared(format!("https://{address}"));
+    lazy_channel(&endpoint.expect("an IP address and a port form a URL"), Arc::new(config))
+}
+
+fn lazy_channel(endpoint: &Endpoint, config: Arc<ClientConfig>) -> Channel {
+    endpoint.connect_with_connector_lazy(service_fn(move |uri: Uri| {
+        let config = Arc::clone(&config);
+        async move { Ok::<_, io::Error>(TokioIo::new(dial(config, &uri).await?)) }
+    }))
 }
 
 async fn dial(config: Arc<ClientConfig>, uri: &Uri) -> io::Result<TlsStream<TcpStream>> {

@@ -20,8 +20,8 @@ use rustls::client::danger::ServerCertVerifier;
 
 pub use self::alone::{pinning, trusting};
 pub use self::config::{Config, InvalidTls};
-pub use self::dial::InvalidUrl;
 pub(crate) use self::dial::public_channel;
+pub use self::dial::{InvalidUrl, unauthenticated_channel};
 use self::files::Files;
 pub use self::files::Fingerprint;
 pub use self::listen::{Listener, Peer, Stream};

@@ -49,6 +49,31 @@ macro_rules! signatures_by_ring {
 
 pub(super) use signatures_by_ring;
 
+/// A step of this host's clock must not make the cluster's certificates invalid.
+fn cluster_time() -> UnixTime {
+    let since = crate::clock::now().duration_since(std::time::UNIX_EPOCH);
+    UnixTime::since_unix_epoch(since.unwrap_or_default())
+}
+
+/// Accepts every server.
+#[derive(Debug)]
+pub(super) struct AnyServer;
+
+impl ServerCertVerifier for AnyServer {
+    fn verify_server_cert(
+        &self,
+        _own: &CertificateDer<'_>,
+        _intermediates: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp: &[u8],
+        _now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    signatures_by_ring!();
+}
+
 /// Our own certificate.
 #[derive(Debug)]
 pub(super) struct Own(pub(super) Arc<Files>);
@@ -92,7 +117,6 @@ impl Servers {
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         ocsp: &[u8],
-        now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let credentials = self.files.now();
         let pinned;
@@ -104,7 +128,7 @@ impl Servers {
             }
             (None, None) => return Err(CertificateError::UnknownIssuer.into()),
         };
-        verifier.verify_server_cert(own, intermediates, name, ocsp, now)
+        verifier.verify_server_cert(own, intermediates, name, ocsp, cluster_time())
     }
 }
 
@@ -117,7 +141,7 @@ impl ServerCertVerifier for Servers {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match (self.verify_own(own, intermediates, name, ocsp, now), &self.others) {
+        match (self.verify_own(own, intermediates, name, ocsp), &self.others) {
             (Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)), Some(others)) => {
                 others.verify_server_cert(own, intermediates, name, ocsp, now)
             }
@@ -162,10 +186,10 @@ impl ClientCertVerifier for Callers {
         &self,
         own: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
-        now: UnixTime,
+        _now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         match &self.0.now().callers {
-            Some(verifier) => verifier.verify_client_cert(own, others, now),
+            Some(verifier) => verifier.verify_client_cert(own, others, cluster_time()),
             None => Err(CertificateError::UnknownIssuer.into()),
         }
     }

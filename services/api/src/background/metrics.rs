@@ -24,6 +24,8 @@ type Labels<const N: usize> = [(&'static str, &'static str); N];
 #[derive(Debug, Default)]
 struct Looked {
     revision: Gauge<u64, AtomicU64>,
+    clock: Gauge<u64, AtomicU64>,
+    ledger_ahead: Gauge<u64, AtomicU64>,
     term: Gauge<u64, AtomicU64>,
     is_leader: Gauge,
     has_leader: Gauge,
@@ -65,6 +67,12 @@ pub(crate) fn monitor(api: &Arc<Api>, commands: &CommandMetrics) -> Monitor {
 impl Looked {
     fn register(&self, r: &mut Registry) {
         r.register("revision", "Newest event applied here", self.revision.clone());
+        r.register("clock_timestamp_seconds", "This host's own clock", self.clock.clone());
+        r.register(
+            "ledger_ahead_seconds",
+            "Lead of the ledger's time over the majority of the clocks",
+            self.ledger_ahead.clone(),
+        );
         r.register("raft_term", "Raft term", self.term.clone());
         r.register("raft_is_leader", "1 if this member leads", self.is_leader.clone());
         r.register("raft_has_leader", "1 if this member knows a leader", self.has_leader.clone());
@@ -125,6 +133,8 @@ impl Looked {
     fn state(&self, state: &State) {
         self.revision.set(state.tip().revision.0);
         let now = now();
+        self.clock.set(std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
+        self.ledger_ahead.set(state.now().since(now).as_secs());
         let mut states = vec![0; ProvisionState::ALL.len()];
         let (mut maintenance, mut waiting, mut late, mut unowned) = (0, 0, 0, 0);
         for node in state.nodes() {

@@ -22,8 +22,11 @@ const CONDUCTOR_LAG: Duration = Duration::from_secs(60);
 /// Never ends; dropped when the member stops.
 pub(crate) async fn run(api: Arc<Api>) {
     let mut looks = interval(LOOK_EVERY);
+    let mut last_look = now();
     loop {
         looks.tick().await;
+        // All clocks can be wrong together, for a moment.
+        let confirmed = (std::mem::replace(&mut last_look, now()) + LOOK_EVERY).min(last_look);
         let Some(days) = api.setting(settings::EVENT_RETENTION) else { continue };
         // A member that was down must not act on a setting that has been reset since.
         if api.ledger.catch_up().await.is_err()
@@ -34,7 +37,7 @@ pub(crate) async fn run(api: Arc<Api>) {
         let retention = Duration::from_hours(24 * days);
         let before = {
             let conditions = api.conditions.lock().expect("nothing panics while it holds the lock");
-            api.ledger.look(|state| wanted_from(state, &conditions, now(), retention))
+            api.ledger.look(|state| wanted_from(state, &conditions, confirmed, retention))
         };
         let Some(before) = before else {
             tracing::info!(

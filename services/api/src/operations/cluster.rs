@@ -64,6 +64,15 @@ impl Api {
         })
     }
 
+    #[expect(clippy::unused_async, reason = "every operation is async")]
+    pub(crate) async fn get_clock(
+        &self,
+        _requester: &Requester,
+        _request: v1::GetClockRequest,
+    ) -> Result<v1::Clock, Failure> {
+        Ok(message!(v1::Clock { time: Some(SystemTime::now().into()) }))
+    }
+
     pub(crate) async fn list_members(
         &self,
         _requester: &Requester,

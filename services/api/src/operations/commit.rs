@@ -3,14 +3,28 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bessemer_domain::Command;
+use bessemer_domain::{Command, Timestamp};
 use bessemer_ledger::{Ledger, ProposeError, Proposed};
-use tokio::time::Instant;
+use bessemer_runtime::clock;
+use tokio::sync::SetOnce;
+use tokio::time::{Instant, timeout};
 
 use crate::operations::command_metrics::{CommandMetrics, Fate};
 
 /// Latencies that are kept until somebody looks at them.
 const KEPT_MAX: usize = 10_000;
+
+/// A member that reaches the leader but no quorum must still accept commands.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The ledger takes the latest time of any command, so none may be ahead of the majority's.
+fn limit_time(command: &mut Command, now: Timestamp) {
+    let ahead = command.at.since(now);
+    if ahead > clock::TOLERANCE {
+        command.at = now;
+        command.first_sent_at = command.first_sent_at.map(|it| it - ahead);
+    }
+}
 
 /// The way of commands into the ledger.
 #[derive(Debug)]
@@ -18,6 +32,8 @@ pub(crate) struct Commits {
     ledger: Ledger,
     metrics: CommandMetrics,
     committed: Mutex<Committed>,
+    /// Set once this member has compared its clock with those of a quorum.
+    pub(crate) has_compared_clocks: SetOnce<()>,
 }
 
 /// What was committed since somebody looked.
@@ -41,11 +57,19 @@ pub(crate) struct Latency {
 
 impl Commits {
     pub(crate) fn new(ledger: Ledger, metrics: CommandMetrics) -> Self {
-        Self { ledger, metrics, committed: Mutex::default() }
+        Self { ledger, metrics, committed: Mutex::default(), has_compared_clocks: SetOnce::new() }
     }
 
     /// Puts commands to the ledger, all in one entry.
-    pub(crate) async fn propose(&self, commands: Vec<Command>) -> Result<Proposed, ProposeError> {
+    pub(crate) async fn propose(
+        &self,
+        mut commands: Vec<Command>,
+    ) -> Result<Proposed, ProposeError> {
+        if !self.has_compared_clocks.initialized() {
+            timeout(COMPARISON_TIMEOUT, self.has_compared_clocks.wait()).await.ok();
+        }
+        let now = clock::now().into();
+        commands.iter_mut().for_each(|command| limit_time(command, now));
         let kinds: Vec<_> = commands.iter().map(|command| command.body.name()).collect();
         let begun = Instant::now();
         let proposed = self.ledger.propose(commands).await;

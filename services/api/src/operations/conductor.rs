@@ -73,6 +73,7 @@ impl Api {
         Ok(v1::HeartbeatResponse {
             registered,
             lease_milliseconds: self.lease_milliseconds(),
+            time: Some(bessemer_runtime::clock::now().into()),
             voter_addresses: voters.map(|member| member.address).collect(),
         })
     }

@@ -30,7 +30,11 @@ impl Api {
         // An invalid request is refused even if no cache is reachable.
         deployment::image_spec_from_proto(&request.image.clone().unwrap_or_default())
             .map_err(|invalid| Failure::from(invalid.under("image")))?;
-        let named_at = Some(std::time::SystemTime::now().into());
+        // The later request takes a name, also from one that had a clock which was ahead.
+        let previous = self.site().image_names.get(&request.name).map(|it| it.at);
+        let named_at =
+            super::api::now().max(previous.unwrap_or_default() + Duration::from_micros(1));
+        let named_at = Some(bessemer_wire::time::to_proto(named_at));
         let request = v1::PrepareImageRequest { named_at, ..request };
         let caches = self.image_caches();
         let commits = self.holds_site().then(|| self.commits.clone());

@@ -1,11 +1,12 @@
 //! The member's client of the host managers.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bessemer_domain::model::site::{Host, Site, ports};
 use bessemer_proto::v1;
 use bessemer_proto::v1::host_service_client::HostServiceClient;
-use bessemer_runtime::tls::Transport;
+use bessemer_runtime::clock::Reading;
+use bessemer_runtime::tls::{Transport, unauthenticated_channel};
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -25,6 +26,15 @@ pub(crate) async fn status(transport: &Transport, host: &Host) -> Result<v1::Hos
     Ok(within(TIMEOUT, client.get_host_status(v1::GetHostStatusRequest::default()))
         .await?
         .into_inner())
+}
+
+/// Also works for a host whose clock makes it refuse all certificates.
+pub(crate) async fn clock(host: &Host) -> Option<Reading> {
+    let channel = unauthenticated_channel((host.address, ports::MANAGER).into());
+    let mut client = HostServiceClient::new(channel);
+    let sent = Instant::now();
+    let response = within(TIMEOUT, client.get_host_clock(v1::GetClockRequest::default())).await;
+    Reading::of_response(response.ok()?.into_inner().time?, sent)
 }
 
 pub(crate) async fn draft(

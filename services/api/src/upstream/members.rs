@@ -1,13 +1,18 @@
 //! The member's client of the other members.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use bessemer_proto::v1::cluster_service_client::ClusterServiceClient;
-use bessemer_proto::v1::{ClusterStatus, GetStatusRequest};
+use bessemer_proto::v1::{ClusterStatus, GetClockRequest, GetStatusRequest};
+use bessemer_runtime::clock::Reading;
 use bessemer_runtime::tls::Transport;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::RelayError;
+use super::{RelayError, within};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -16,18 +21,60 @@ pub(crate) async fn status(
     transport: &Transport,
     address: &str,
 ) -> Result<Option<ClusterStatus>, RelayError> {
+    let mut client = client(transport, address)?;
+    match within(TIMEOUT, client.get_peer_status(GetStatusRequest {})).await {
+        Err(error) if is_too_old(&error) => Ok(None),
+        response => Ok(Some(response?.into_inner())),
+    }
+}
+
+fn client(transport: &Transport, address: &str) -> Result<ClusterServiceClient<Channel>, Status> {
     let url = format!("{}://{address}", transport.scheme());
     let endpoint = transport.endpoint(&url).map_err(|it| Status::unavailable(it.to_string()))?;
-    let mut client = ClusterServiceClient::new(transport.channel(&endpoint));
-    let timed_out = |_| Status::deadline_exceeded(format!("no response within {TIMEOUT:?}"));
-    match tokio::time::timeout(TIMEOUT, client.get_peer_status(GetStatusRequest {}))
-        .await
-        .map_err(timed_out)?
-    {
-        // With TLS, a member denies the RPCs that it does not know.
-        Err(error) if matches!(error.code(), Code::Unimplemented | Code::PermissionDenied) => {
-            Ok(None)
+    Ok(ClusterServiceClient::new(transport.channel(&endpoint.connect_timeout(TIMEOUT))))
+}
+
+/// With TLS, a member denies the RPCs that it does not know.
+fn is_too_old(error: &Status) -> bool {
+    matches!(error.code(), Code::Unimplemented | Code::PermissionDenied)
+}
+
+/// Reads the clocks of other members, and keeps the connections that work.
+#[derive(Default)]
+pub(crate) struct ClockReader(BTreeMap<String, ClusterServiceClient<Channel>>);
+
+impl ClockReader {
+    /// Returns one entry for each member that responds; `None` if it is too old or too slow. Waits
+    /// for no more than `enough` of them.
+    pub(crate) async fn read(
+        &mut self,
+        transport: &Transport,
+        addresses: Vec<String>,
+        enough: usize,
+    ) -> Vec<Option<Reading>> {
+        let mut known = std::mem::take(&mut self.0);
+        let mut requests = FuturesUnordered::new();
+        for address in addresses {
+            let client = known.remove(&address).or_else(|| client(transport, &address).ok());
+            requests.extend(client.map(|mut client| async move {
+                let sent = Instant::now();
+                let time = match within(TIMEOUT, client.get_clock(GetClockRequest::default())).await
+                {
+                    Err(error) if is_too_old(&error) => None,
+                    response => response.ok()?.into_inner().time,
+                };
+                Some((address, client, time.and_then(|time| Reading::of_response(time, sent))))
+            }));
         }
-        response => Ok(Some(response?.into_inner())),
+        let mut readings = Vec::new();
+        while readings.len() < enough
+            && let Some(response) = requests.next().await
+        {
+            if let Some((address, client, reading)) = response {
+                self.0.insert(address, client);
+                readings.push(reading);
+            }
+        }
+        readings
     }
 }

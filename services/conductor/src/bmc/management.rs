@@ -1,8 +1,7 @@
 //! Carrying out requests for a machine's indicator, virtual CD drive, boot mode and Secure Boot.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use bessemer_domain::Timestamp;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{IndicatorState, ManagementChange, ManagementRequest};
 use bessemer_hardware::{FirmwareChange, Indicator};
@@ -29,10 +28,11 @@ pub(crate) async fn carry_out(
 ) -> Result<(), String> {
     // The next request waits for this one, so a replaced one ends early.
     let is_pending = || gate.has(node, |it| it.management.requests.contains(request));
+    let deadline = gate.cluster.deadline(request.since, request.until);
     let mut backoff = retry::backoff();
     while let Err(error) = order(gate, node, epoch, &request.change).await {
         let trouble = format!("could not {}: {}", request.change, masked(&chain(&error)));
-        if !error.is_retryable() || Timestamp::from(SystemTime::now()) >= request.until {
+        if !error.is_retryable() || std::time::Instant::now() >= deadline {
             return Err(trouble);
         }
         tracing::warn!(node.id = %node, error = trouble, "trying again");

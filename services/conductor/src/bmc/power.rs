@@ -1,7 +1,7 @@
 //! Carries out power requests and NMIs.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{
@@ -29,6 +29,12 @@ pub(crate) struct PowerControl {
     pub(crate) logs: Logs,
     /// The base URL of the media that this conductor serves.
     pub(crate) http_url: Option<String>,
+}
+
+fn deadline(control: &PowerControl, node: NodeId, until: Timestamp) -> std::time::Instant {
+    let cluster = &control.gate.cluster;
+    let since = cluster.replica.look(|it| Some(it.node(node)?.power.request.as_ref()?.since));
+    cluster.deadline(since.unwrap_or_default(), until)
 }
 
 /// Changes the power, with retries until `until`. An expired request is not started, unless it powers off a machine that a
@@ -59,7 +65,8 @@ pub(crate) async fn set(
         // It may have been switched on a moment ago, and its BMC not say so yet.
         tokio::time::sleep(BMC_LAG).await;
     }
-    let is_late = || Timestamp::from(SystemTime::now()) >= until;
+    let deadline = deadline(control, node, until);
+    let is_late = || std::time::Instant::now() >= deadline;
     let mut backoff = retry::backoff();
     let mut trouble = "no conductor handled it in time".to_owned();
     let mut is_due = is_left_running || !is_late() || was_begun(control, node, epoch, target).await;
@@ -103,7 +110,8 @@ pub(crate) async fn inject_nmi(
             .to_owned());
     }
     let given_up = |trouble: &str| format!("power nmi was given up: {trouble}");
-    let is_late = || Timestamp::from(SystemTime::now()) >= until;
+    let deadline = deadline(control, node, until);
+    let is_late = || std::time::Instant::now() >= deadline;
     let begin = CommandBody::BeginPower { node, epoch: epoch.0, requested_at };
     // Members that are still to be upgraded do not know it.
     if !is_late() && level >= begin.feature_level() {

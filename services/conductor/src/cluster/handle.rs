@@ -1,7 +1,7 @@
 //! The cluster as the rest of the conductor sees it: the state, the lease, and a way to propose.
 
 use std::sync::Arc;
-use std::time::{Instant, SystemTime};
+use std::time::Instant;
 
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
 use bessemer_domain::model::observation::Observation;
@@ -27,7 +27,7 @@ pub(crate) trait Proposer: Send + Sync {
 
     /// The clock that timestamps commands.
     fn now(&self) -> Timestamp {
-        SystemTime::now().into()
+        bessemer_runtime::clock::now().into()
     }
 }
 
@@ -49,6 +49,12 @@ impl Cluster {
 
     pub(crate) fn now(&self) -> Timestamp {
         self.proposer.now()
+    }
+
+    /// The end of a request's time on the monotonic clock. Neither a step of the clock nor a ledger
+    /// whose time is ahead changes how long the request may take.
+    pub(crate) fn deadline(&self, since: Timestamp, until: Timestamp) -> Instant {
+        Instant::now() + until.since(self.now().max(since))
     }
 
     /// Without the lease, other conductors may be working on this one's nodes.

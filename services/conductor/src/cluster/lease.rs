@@ -122,7 +122,9 @@ async fn heartbeat(
         let mut client = ConductorServiceClient::new(channel.clone());
         let request = request.clone();
         async move {
+            let sent = Instant::now();
             let response = timeout(ANSWER_LIMIT, client.heartbeat(request)).await.ok()?.ok()?;
+            bessemer_runtime::clock::follow(response.get_ref().time, sent);
             Some((channel, response.into_inner()))
         }
     }))

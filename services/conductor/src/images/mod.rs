@@ -335,7 +335,9 @@ impl Images for ImageCaches {
 
     fn urls_for(&self, deployment: CommandId, image: &Image) -> Vec<String> {
         let Some(key) = &self.key else { return image.urls.clone() };
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let now = bessemer_runtime::clock::now()
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default();
         let permit = Permit {
             deployment: deployment.as_uuid(),
             expires_unix_seconds: expiry(now).as_secs(),

@@ -12,7 +12,7 @@ mod service;
 use std::collections::HashMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bessemer_domain::Timestamp;
 use bessemer_domain::model::ids::{NodeId, PlanId};
@@ -255,5 +255,5 @@ impl Logs {
 }
 
 fn now_micros() -> u64 {
-    Timestamp::from(SystemTime::now()).as_micros()
+    Timestamp::from(bessemer_runtime::clock::now()).as_micros()
 }

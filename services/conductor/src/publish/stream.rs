@@ -1,6 +1,6 @@
 //! The JetStream stream that holds the events.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use async_nats::jetstream::context::PublishErrorKind;
 use async_nats::jetstream::message::PublishMessage;
@@ -189,7 +189,7 @@ impl EventStream {
         if max_age.is_zero() {
             return Timestamp::default();
         }
-        Timestamp::from(SystemTime::now() - max_age)
+        Timestamp::from(bessemer_runtime::clock::now() - max_age)
     }
 
     /// How far a subject has been published.

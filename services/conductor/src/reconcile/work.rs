@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Step;
@@ -184,7 +184,7 @@ fn in_line(place: QueuePosition, step: &Step) -> Progress {
     };
     Progress {
         step: step.to_string(),
-        at: Some(SystemTime::now().into()),
+        at: Some(bessemer_runtime::clock::now().into()),
         turn: Some(turn),
         ..Progress::default()
     }

@@ -58,7 +58,8 @@ pub(super) async fn wait(
     match step.wait_seconds() {
         Some(seconds) => {
             let until = began_at(context, &node_of(context, job)?) + Duration::from_secs(seconds);
-            tokio::time::sleep(until.since(context.cluster.now())).await;
+            let left = until.since(context.cluster.now());
+            tokio::time::sleep(left.min(Duration::from_secs(seconds))).await;
         }
         None => drop(boot_agent::connected(context, job, context.settings.limits.silence()).await?),
     }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bessemer_domain::model::site::settings;
 use bessemer_proto::{message, v1};
@@ -63,7 +64,10 @@ impl Manager {
         let range = view.site.setting(settings::BOOT_RANGE);
         request.can_run_network_boot =
             range.is_some_and(|it| check_network_boot(own.address, &it).is_ok());
-        let view = parse_view(&own, &client.sync_host(request).await?)?;
+        let sent = Instant::now();
+        let response = client.sync_host(request).await?;
+        bessemer_runtime::clock::follow(response.time, sent);
+        let view = parse_view(&own, &response)?;
         if view.own != own {
             let client = self.dirs.client(view.own.addresses(), view.own.cluster_id)?;
             self.members.send_replace((view.own.clone(), client));

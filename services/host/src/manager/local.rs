@@ -1,7 +1,7 @@
 //! The upkeep of the host's own files, which needs no quorum.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tokio::task::block_in_place;
 use tokio::time::sleep;
@@ -21,7 +21,7 @@ pub(super) async fn maintain_keys(manager: Arc<Manager>) -> Result<(), Error> {
         let files = manager.dirs.snapshot();
         manager.report_keys(&files);
         drop(record);
-        let authority = plan::certificates::check_authority(&files, SystemTime::now());
+        let authority = plan::certificates::check_authority(&files, bessemer_runtime::clock::now());
         manager.report("renewal", renewed.and(authority));
         sleep(INTERVAL).await;
     }

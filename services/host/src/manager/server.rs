@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bessemer_access::GuardLayer;
 use bessemer_domain::model::site::{Credential, Host, Phase, ports};
@@ -62,6 +62,13 @@ impl HostService for Manager {
         _request: Request<v1::GetHostStatusRequest>,
     ) -> Result<Response<v1::HostStatus>, Status> {
         Ok(Response::new(self.status.borrow().clone()))
+    }
+
+    async fn get_host_clock(
+        &self,
+        _request: Request<v1::GetClockRequest>,
+    ) -> Result<Response<v1::Clock>, Status> {
+        Ok(Response::new(message!(v1::Clock { time: Some(SystemTime::now().into()) })))
     }
 
     async fn check_change(

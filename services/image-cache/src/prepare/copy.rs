@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use bessemer_image::format::DiskFormat;
 use bessemer_image::pack::{MAX_FRAME_BYTES, Manifest, ManifestDigest, manifest_bytes};
@@ -91,7 +91,7 @@ fn describe(found: &Found) -> Option<Described> {
 
 /// Where a peer lets this cache read the image.
 fn readable_url(preparation: &Preparation, described: &Described) -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = bessemer_runtime::clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let expires_unix_seconds = (now + COPY_LIMIT).as_secs();
     // Of no deployment, but of the site's own.
     let permit = Permit { deployment: Uuid::nil(), expires_unix_seconds };

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use ::http::StatusCode;
 use ::http::request::Parts;
@@ -70,7 +70,8 @@ fn checked(
             "images are read for deployments only, by URLs that a conductor signs".to_owned();
         return Err(refused("URL_NOT_SIGNED", message));
     };
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let now =
+        bessemer_runtime::clock::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     Permit::check(permit, image, keys, now).map(Some).map_err(|error| {
         let (reason, way_out) = match error {
             PermitRefused::Expired { .. } => ("URL_EXPIRED", "the conductor has a new one"),

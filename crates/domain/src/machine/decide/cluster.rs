@@ -3,7 +3,7 @@
 use super::decision::Decision;
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::ClusterId;
-use crate::model::{FeatureLevel, Rejection};
+use crate::model::{FeatureLevel, Rejection, Timestamp};
 
 pub(super) fn initialise(
     state: &State,
@@ -20,4 +20,13 @@ pub(super) fn initialise(
 pub(super) fn raise(state: &State, to: FeatureLevel) -> Vec<(Subject, Event)> {
     let is_higher = to > state.feature_level;
     is_higher.then_some((Subject::Cluster, Event::FeatureLevelRaised { to })).into_iter().collect()
+}
+
+pub(super) fn correct_clock(state: &State, to: Timestamp) -> Vec<(Subject, Event)> {
+    if state.now <= to {
+        return Vec::new();
+    }
+    let nodes = state.nodes().filter(|node| node.updated_at > to);
+    let nodes = nodes.map(|node| (Subject::Node(node.id), Event::NodeTimesCorrected {}));
+    std::iter::once((Subject::Cluster, Event::ClockCorrected { to })).chain(nodes).collect()
 }

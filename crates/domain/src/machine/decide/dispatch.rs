@@ -176,6 +176,7 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         Body::AnnouncePublishing { conductor, target } => {
             conductor::announce_publishing(state, conductor, *target)
         }
+        Body::CorrectClock {} => Ok(cluster::correct_clock(state, command.at)),
         Body::SetAutomatedClean { enabled } => {
             let event = (Subject::Cluster, Event::AutomatedCleanSet { enabled: *enabled });
             Ok((*enabled != state.automated_clean()).then_some(event).into_iter().collect())

@@ -760,4 +760,13 @@ pub enum Event {
         /// The result.
         result: Box<OperationResult>,
     },
+    /// The ledger's time was ahead of the members' clocks. The next event has an earlier time.
+    #[serde(rename = "cluster.clock_corrected")]
+    ClockCorrected {
+        /// The time by the majority of the clocks.
+        to: Timestamp,
+    },
+    /// The node's times and deadlines were moved back with the ledger's time.
+    #[serde(rename = "node.times_corrected")]
+    NodeTimesCorrected {},
 }

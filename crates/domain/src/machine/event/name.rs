@@ -130,6 +130,8 @@ names! {
     OperationEnded => "node.operation_ended",
     SystemInterrupted => "node.system_interrupted",
     InterruptionRefused => "node.interruption_refused",
+    ClockCorrected => "cluster.clock_corrected",
+    NodeTimesCorrected => "node.times_corrected",
     StepExtended => "node.step_extended",
     DuplicateChanged => "node.duplicate_changed",
     MachineMoved => "node.machine_moved",

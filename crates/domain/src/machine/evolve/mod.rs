@@ -1,5 +1,6 @@
 //! Folds events into the state. Events are facts, so nothing is validated here.
 
+mod clock;
 mod rollout;
 
 use std::sync::Arc;
@@ -146,6 +147,9 @@ impl State {
                 site.join_tokens.clear();
             }
         }
+        if let Event::ClockCorrected { to } = record.event {
+            self.set_time_back(to);
+        }
         if let Event::SiteChanged { change } = &record.event {
             Arc::make_mut(&mut self.site).fold(change);
         }
@@ -195,6 +199,9 @@ impl State {
                 | Event::MachineMoved { .. }
         );
         let old_uuid = may_change_uuid.then(|| node.system_uuid());
+        if matches!(record.event, Event::NodeTimesCorrected {}) {
+            clock::correct_node(Arc::make_mut(&mut known.node), record.at);
+        }
         known.fold(&NodeChange { record, hash, level: self.feature_level });
         if let Some(old_uuid) = old_uuid {
             indexes.identify(id, old_uuid, known.node.system_uuid());

@@ -59,7 +59,7 @@ impl SeenMember {
 /// A member's answer.
 pub(super) struct Said {
     pub(super) status: ClusterStatus,
-    /// The absolute offset of its clock from the examining member's, less the response time.
+    /// The absolute offset of its clock from the majority's, less the response time.
     pub(super) skew: Duration,
 }
 
@@ -274,8 +274,8 @@ fn one_member(subject: &mut Subject, member: &Member, said: &Result<Said, String
     }
     if said.skew > SKEW_MAX {
         let skew = quantity::duration(said.skew);
-        let message = format!("the clock of member {id} is {skew} from the examining member's");
-        subject.warn(message, "see to NTP on both");
+        let message = format!("the clock of member {id} is {skew} from the majority's");
+        subject.warn(message, super::clocks::ADVICE);
     }
 }
 

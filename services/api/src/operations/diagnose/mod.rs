@@ -2,6 +2,7 @@
 
 mod causes;
 mod cleaning;
+mod clocks;
 mod examine;
 mod isolation;
 mod settings;
@@ -37,11 +38,12 @@ impl Api {
             return Ok(diagnosis);
         }
         let members = join_all(members.into_iter().map(|it| self.see_member(requester, it)));
-        let (members, versions, images, mut hosts, inventory) = tokio::join!(
+        let (members, versions, images, mut hosts, wrong_clocks, inventory) = tokio::join!(
             members,
             self.versions(),
             self.count_images(),
             self.hosts(),
+            self.wrong_clocks(),
             Inventory::collect(&caches, None)
         );
         hosts.retain(|host| host.state != HostState::Retired.as_str());
@@ -53,13 +55,15 @@ impl Api {
             images,
             has_hosts: !hosts.is_empty(),
             erases_all: cleaning::erases_all(&state),
-            now: SystemTime::now(),
+            now: bessemer_runtime::clock::now(),
         };
         let site = site::SeenSite { cluster: &seen, state: &state, hosts, inventory };
         let mut diagnosis = v1::Diagnosis::default();
         let sees_all = requester.who.project().is_none();
         let problems = if sees_all { cleaning::findings(&state) } else { Vec::new() };
-        let mut findings = examine(&seen);
+        // A wrong clock is the cause of other findings, so it comes first.
+        let mut findings =
+            [clocks::findings(&seen, &state, &wrong_clocks), examine(&seen)].concat();
         findings.retain(|it| problems.is_empty() || it.about != "cleaning");
         findings.extend(if sees_all { isolation::findings(&state) } else { Vec::new() });
         diagnosis.findings =
@@ -76,7 +80,7 @@ impl Api {
     }
 
     async fn see_member(&self, requester: &Requester, mut member: v1::Member) -> SeenMember {
-        let sent_at = SystemTime::now();
+        let sent_at = bessemer_runtime::clock::now();
         let status = if member.id == self.config.member_id {
             self.get_status(requester, v1::GetStatusRequest {}).await.map(Some).map_err(Into::into)
         } else {
@@ -128,14 +132,14 @@ impl Api {
     }
 }
 
-/// The least by which the member's clock differs from this one's.
+/// The least by which the member's clock differs from the majority's.
 fn skew(status: &v1::ClusterStatus, sent_at: SystemTime) -> Duration {
     let Some(time) = status.time.and_then(|time| SystemTime::try_from(time).ok()) else {
         return Duration::ZERO;
     };
     sent_at
         .duration_since(time)
-        .or_else(|_| time.duration_since(SystemTime::now()))
+        .or_else(|_| time.duration_since(bessemer_runtime::clock::now()))
         .unwrap_or_default()
 }
 

@@ -149,6 +149,7 @@ impl Api {
             restoration: state.restored().map(|it| it.id.to_string()).unwrap_or_default(),
             site: serde_json::to_vec(&site).expect("the site is stored as JSON"),
             members: members.collect(),
+            time: Some(bessemer_runtime::clock::now().into()),
         })
     }
 

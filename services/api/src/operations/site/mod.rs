@@ -1,5 +1,6 @@
 //! The site: its settings, tokens, hosts and credentials.
 
+pub(crate) mod clocks;
 mod hosts;
 pub(crate) mod inventory;
 mod rotation;

@@ -111,6 +111,12 @@ impl Api {
         site: &'a Site,
         credential: Credential,
     ) -> Result<&'a Host, Invalid> {
+        if credential == Credential::Authority
+            && let Some((id, offset)) = self.wrong_clocks().await.pop()
+        {
+            let reason = format!("has a clock that is {offset}; correct that first");
+            return Err(Invalid::new("host", &id.to_string(), reason));
+        }
         let hosts = self.hosts().await;
         let is_current = |host: &v1::Host| {
             host.status.as_ref().is_some_and(|status| {

@@ -4,7 +4,7 @@ mod metrics;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{HardwareType, MachineHealth, Node, ProvisionState};
@@ -202,7 +202,7 @@ fn to_proto(report: HealthReport) -> NodeHealth {
         health: name(report.health),
         sensors: sensors.collect(),
         log: log.collect(),
-        read_at: Some(SystemTime::now().into()),
+        read_at: Some(bessemer_runtime::clock::now().into()),
         ..NodeHealth::default()
     }
 }

@@ -5,7 +5,7 @@ mod page;
 mod program;
 
 use std::collections::HashSet;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bessemer_domain::machine::rules::rollout::DueCheck;
 use bessemer_domain::model::ids::{NodeId, RolloutId};
@@ -62,7 +62,7 @@ async fn see_to(
         HealthCheckKind::Command(name) => programs.run(cluster, name, rollout, node).await,
         HealthCheckKind::CallBack {} => Err("no `rollout report` has arrived".to_owned()),
     };
-    if found.is_err() && Timestamp::from(SystemTime::now()) < until {
+    if found.is_err() && Timestamp::from(bessemer_runtime::clock::now()) < until {
         return (rollout, node);
     }
     let failure = found

@@ -63,6 +63,14 @@ pub(super) fn set_automated_clean(run: &mut Run) {
     run.report(CommandBody::SetAutomatedClean { enabled });
 }
 
+/// All clocks were an hour ahead. A transcript goes to a release's core, which cannot parse this.
+pub(super) fn correct_clock(run: &mut Run) {
+    if run.inputs.is_none() {
+        run.now = run.now - std::time::Duration::from_hours(1);
+        run.report(CommandBody::CorrectClock {});
+    }
+}
+
 pub(super) fn change_site(run: &mut Run) {
     let changes = (0..run.rng.u32(1..3)).map(|_| site_command(run)).collect();
     run.request(CommandBody::ChangeSite { changes });

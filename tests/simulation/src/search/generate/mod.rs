@@ -50,6 +50,7 @@ generators! {
     RaiseFeatureLevel: 2 => cluster::raise_feature_level;
     ConfigureCleaning: 2 => cluster::configure_cleaning;
     SetAutomatedClean: 2 => cluster::set_automated_clean;
+    CorrectClock: 2 => cluster::correct_clock;
     ChangeSite: 12 => cluster::change_site;
     RecordImageDigest: 8 => cluster::record_image_digest;
     ReleaseHolds: 15 => cluster::release_holds;

@@ -1,0 +1,42 @@
+//! Findings about clocks, and about the ledger's time. Pure.
+
+use bessemer_domain::model::site::Host;
+use bessemer_domain::process::clocks::AHEAD_MAX;
+use bessemer_domain::{FeatureLevel, State, Timestamp};
+use bessemer_wire::{quantity, time};
+
+use super::examine::{Finding, Seen, Subject};
+use crate::operations::site::clocks::describe_offset;
+
+pub(super) const ADVICE: &str = "synchronize it with NTP; `timedatectl` shows its state";
+
+/// `hosts` are those with a wrong clock.
+pub(super) fn findings(seen: &Seen, state: &State, hosts: &[(u64, String)]) -> Vec<Finding> {
+    let mut subject = Subject("clocks", Vec::new());
+    let now = Timestamp::from(seen.now);
+    for (id, offset) in hosts {
+        let advice = format!("{ADVICE}. Until then, the host may refuse the others' certificates");
+        subject.warn(format!("the clock of host {id} is {offset}"), advice);
+    }
+    for conductor in &seen.conductors {
+        if hosts.iter().all(|(id, _)| Host::name(*id) != conductor.id)
+            && let Some(at) = conductor.condition.and_then(|it| it.said_at)
+            && let Some(offset) = describe_offset(time::from_proto(&at), now)
+        {
+            subject.warn(format!("the clock of conductor {} is {offset}", conductor.id), ADVICE);
+        }
+    }
+    let ahead = state.now().since(now);
+    if ahead > AHEAD_MAX {
+        let when = if state.feature_level() < FeatureLevel::CORRECTS_CLOCK {
+            "once all members and conductors are upgraded"
+        } else {
+            "within a minute"
+        };
+        subject.warn(
+            format!("the time of new events is {} ahead of the clocks", quantity::duration(ahead)),
+            format!("check the clocks; if they are right, the leader sets the time back {when}"),
+        );
+    }
+    subject.1
+}
