@@ -1,98 +1,125 @@
 //! Periodic backups. Every host makes its own, so that any one of them is enough for a restore.
 
-use std::fs::{self, DirBuilder};
+use std::fs::{self, DirBuilder, File};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::model::site::settings;
+use bessemer_proto::v1;
+use bessemer_runtime::clock;
 use bessemer_runtime::disk::Space;
+use tokio::task::block_in_place;
+use tokio::time::{sleep, timeout};
 
 use super::{INTERVAL, Manager};
 use crate::Error;
 use crate::files::{Access, Draft};
 use crate::plan::View;
+use crate::plan::backups::{self, Backup, Cleanup, timestamp};
 
 const RETRY_DELAY: Duration = Duration::from_secs(30);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
+const HEADER_BYTES_MAX: u64 = 1 << 20;
 
-pub(super) async fn run(manager: std::sync::Arc<Manager>) -> Result<(), Error> {
+pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
+    let directory = manager.dirs.var().join("backups");
     let mut newest_host = None;
     loop {
-        tokio::time::sleep(INTERVAL).await;
-        let Some(view) = manager.view() else { continue };
-        // A restore retires the hosts that its backup knows, so a new host needs a new backup.
-        let highest = view.own.all().into_keys().max();
-        let has_grown = newest_host.is_some() && highest > newest_host;
-        newest_host = newest_host.max(highest);
-        let result = back_up_if_due(&manager, &view, has_grown).await;
-        let has_failed = result.is_err();
-        manager.report("backup", result);
-        if has_failed {
-            tokio::time::sleep(RETRY_DELAY).await;
+        let view = manager.view();
+        // Without a quorum, the history is unknown, and the operator needs this most.
+        let suffix = view.as_ref().map_or_else(|| ".backup".to_owned(), suffix);
+        let present = block_in_place(|| list(&directory, &suffix));
+        manager.status.send_modify(|status| {
+            status.last_backup_at = present.iter().map(|it| it.written_at).max().map(Into::into);
+        });
+        let mut result = Ok(());
+        if let Some(view) = view {
+            // A restore retires the hosts that its backup knows, so a new host needs a new backup.
+            let highest = view.own.all().into_keys().max();
+            let has_grown = highest > *newest_host.get_or_insert(highest);
+            let interval =
+                Duration::from_mins(view.site.setting(settings::BACKUP_INTERVAL).unwrap_or(0));
+            if !interval.is_zero()
+                && (has_grown || backups::is_due(&present, interval, clock::now()))
+            {
+                result = back_up(&manager, &view, &directory, present).await;
+            }
+            newest_host = newest_host.max(result.is_ok().then_some(highest));
         }
+        let delay = if result.is_ok() { INTERVAL } else { RETRY_DELAY };
+        manager.report("backup", result);
+        sleep(delay).await;
     }
 }
 
-async fn back_up_if_due(manager: &Manager, view: &View, has_grown: bool) -> Result<(), Error> {
-    let directory = manager.dirs.var().join("backups");
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(&directory)
-        .map_err(Error::file("create", &directory))?;
-    // Backups of another cluster, or from before a restore, are never deleted. The host's id keeps
-    // hosts apart that share the directory.
-    let suffix = format!("-{}-{}.backup", view.history, view.own.id);
-    let earlier = list(&directory, &suffix)?;
-    let files = earlier.iter().filter_map(|path| path.metadata().ok());
-    // A file from the future must not stop backups.
-    let newest = files.filter_map(|it| it.modified().ok().filter(|at| at.elapsed().is_ok())).max();
-    manager.status.send_modify(|status| status.last_backup_at = newest.map(Into::into));
-    let interval = Duration::from_mins(view.site.setting(settings::BACKUP_INTERVAL).unwrap_or(0));
-    if interval.is_zero()
-        || newest.is_some_and(|at| at.elapsed().is_ok_and(|age| age < interval && !has_grown))
+/// Backups of another cluster, or from before a restore, are never deleted. The host's id keeps
+/// hosts apart that share the directory.
+pub(super) fn suffix(view: &View) -> String {
+    format!("-{}-{}.backup", view.history, view.own.id)
+}
+
+/// The backups with this suffix. A file without a readable header is not one.
+pub(super) fn list(directory: &Path, suffix: &str) -> Vec<Backup> {
+    let read = |entry: fs::DirEntry| {
+        let name = entry.file_name().into_string().ok().filter(|it| it.ends_with(suffix))?;
+        let file = File::open(entry.path()).ok()?;
+        let written_at = file.metadata().ok()?.modified().ok()?;
+        let header = BufReader::new(file.take(HEADER_BYTES_MAX)).lines().next()?.ok()?;
+        let header: serde_json::Value = serde_json::from_str(header.trim_end()).ok()?;
+        Some(Backup { revision: header["revision"].as_u64()?, name, written_at })
+    };
+    fs::read_dir(directory).into_iter().flatten().flatten().filter_map(read).collect()
+}
+
+async fn back_up(
+    manager: &Manager,
+    view: &View,
+    directory: &Path,
+    mut earlier: Vec<Backup>,
+) -> Result<(), Error> {
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+    created.map_err(Error::file("create", directory))?;
+    // One name, so that crashes leave no more than one such file.
+    let draft = receive(manager, view, &directory.join(format!(".{}.tmp", view.own.id))).await?;
+    manager.checks.backup(&draft.path).await.map_err(Error::Backup)?;
+
+    let path_at = |time| directory.join(timestamp(time) + &suffix(view));
+    let now = clock::now();
+    let path = path_at(now);
+    // Neither this host's clock nor a file server's decides when the next one is due.
+    block_in_place(|| draft.file.set_modified(now).and_then(|()| draft.commit(&path)))
+        .map_err(Error::file("write", &path))?;
+    tracing::info!(file = %path.display(), "backup written");
+    earlier.retain(|it| !path.ends_with(&it.name));
+    for step in
+        backups::cleanup(earlier, now, view.site.setting(settings::BACKUP_KEEP).unwrap_or(1))
     {
-        return Ok(());
-    }
-    let spare_bytes =
-        Space::of(&directory).map_err(Error::file("examine", &directory))?.spare_bytes();
-    let file = directory.join(format!("{}{suffix}", timestamp()));
-    save(manager, &file, spare_bytes).await?;
-    // So that a file server's clock does not decide when the next one is due.
-    fs::File::open(&file)
-        .and_then(|it| it.set_modified(std::time::SystemTime::now()))
-        .map_err(Error::file("touch", &file))?;
-    tracing::info!(file = %file.display(), "backup written");
-    let keep: usize = view.site.setting(settings::BACKUP_KEEP).unwrap_or(1);
-    for old in earlier.iter().rev().skip(keep.saturating_sub(1)).filter(|old| **old != file) {
-        fs::remove_file(old).map_err(Error::file("remove", old))?;
+        let result = match step {
+            Cleanup::Remove(name) => fs::remove_file(directory.join(name)),
+            Cleanup::Backdate(name, time) => fs::rename(directory.join(name), path_at(time))
+                .and_then(|()| File::open(path_at(time))?.set_modified(time)),
+        };
+        result.map_err(Error::file("clean up", directory))?;
     }
     Ok(())
 }
 
-/// The files with this suffix, the oldest first.
-fn list(directory: &Path, suffix: &str) -> Result<Vec<PathBuf>, Error> {
-    let entries = fs::read_dir(directory).map_err(Error::file("read", directory))?;
-    let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
-    files.retain(|path| path.to_string_lossy().ends_with(suffix));
-    files.sort();
-    Ok(files)
-}
-
-fn timestamp() -> String {
-    let now = time::OffsetDateTime::now_utc();
-    format!("{}T{:02}{:02}{:02}Z", now.date(), now.hour(), now.minute(), now.second())
-}
-
-async fn save(manager: &Manager, path: &Path, mut spare_bytes: u64) -> Result<(), Error> {
+async fn receive(manager: &Manager, _view: &View, path: &Path) -> Result<Draft, Error> {
     let failed = Error::file("write", path);
-    let mut slices = manager.client().backup(bessemer_proto::v1::BackupRequest {}).await?;
-    let mut draft = Draft::create(path.with_extension("tmp"), Access::Secret).map_err(&failed)?;
-    while let Some(it) = slices.message().await.map_err(|it| Error::Backup(it.message().into()))? {
-        let full = || failed(std::io::ErrorKind::StorageFull.into());
-        spare_bytes = spare_bytes.checked_sub(it.slice.len() as u64).ok_or_else(full)?;
-        std::io::Write::write_all(&mut draft.file, &it.slice).map_err(&failed)?;
+    let mut slices = manager.client().backup(v1::BackupRequest {}).await?;
+    let draft = Draft::create(path.to_owned(), Access::Secret).map_err(&failed)?;
+    let mut out = &draft.file;
+    loop {
+        let next = timeout(SILENCE_TIMEOUT, slices.message()).await;
+        let next = next.map_err(|_| Error::Backup("the member has stopped sending".to_owned()))?;
+        let Some(next) = next.map_err(|it| Error::Backup(it.message().to_owned()))? else { break };
+        if Space::of(path).map_err(&failed)?.spare_bytes() < next.slice.len() as u64 {
+            return Err(failed(ErrorKind::StorageFull.into()));
+        }
+        block_in_place(|| out.write_all(&next.slice)).map_err(&failed)?;
     }
-    manager.checks.backup(&draft.path).await.map_err(Error::Backup)?;
-    draft.commit(path).map_err(failed)
+    Ok(draft)
 }

@@ -1,6 +1,7 @@
 //! Decides what a host should do, from the site and the host's files. Nothing here does I/O or
 //! reads a clock.
 
+pub(crate) mod backups;
 pub(crate) mod certificates;
 pub mod dnsmasq;
 pub mod edit;
