@@ -15,9 +15,9 @@ use crate::plan::certificates::{ROLES, Request, request};
 /// Renews certificates with new keys. A failure with one does not hold up the others.
 pub fn renew(dirs: &HostDirs, own: &Membership, which: Renew) -> Result<(), Error> {
     let files = dirs.snapshot();
-    let now = SystemTime::now();
+    let clocks = [SystemTime::now(), bessemer_runtime::clock::now()];
     let renew = |role| {
-        let Some(request) = request(&files, own, role, which, now)? else { return Ok(()) };
+        let Some(request) = request(&files, own, role, which, clocks)? else { return Ok(()) };
         let Request { identity, hosts, uri, validity } = request;
         let authority = Secrets::of(&files)?.authority()?;
         let issued = authority.issue_with(&identity, &hosts, uri.as_deref(), &validity)?;

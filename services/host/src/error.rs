@@ -36,7 +36,13 @@ pub enum Error {
     Cluster(#[from] bessemer_client::Error),
     #[error("no certificate was made: {0}")]
     Signing(rcgen::Error),
-    #[error("the authority expires at {0}; run `bessemer host rotate-authority`")]
+    #[error(
+        "the authority is valid only from {0}; if the clock is right, run `bessemer host rotate-authority`"
+    )]
+    AuthorityStarts(String),
+    #[error(
+        "the authority expires at {0}; if the clock is right, run `bessemer host rotate-authority`"
+    )]
     AuthorityExpires(String),
     #[error("no other host hands over {0}; open port 6384, or rotate again")]
     CredentialUnavailable(String),

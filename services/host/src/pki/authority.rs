@@ -22,6 +22,8 @@ const NAME_DIGITS: usize = 16;
 /// A certificate is backdated by this much, because clocks differ.
 const BACKDATING: Duration = Duration::from_secs(300);
 
+/// More than any error from a hardware clock in the wrong time zone.
+const SITE_BACKDATING: Duration = Duration::from_hours(24);
 const SITE_VALIDITY: Duration = Duration::from_hours(3650 * 24);
 
 #[derive(Debug)]
@@ -73,7 +75,8 @@ impl Authority {
     }
 
     pub(crate) fn for_site() -> Result<Self, Error> {
-        Self::make(SITE_VALIDITY)
+        let now = bessemer_runtime::clock::now();
+        Self::make_for(&(now - SITE_BACKDATING..now + SITE_VALIDITY))
     }
 
     pub(crate) fn make_for(validity: &Range<SystemTime>) -> Result<Self, Error> {
