@@ -25,6 +25,7 @@ const OTHERS: u32 = 0o007;
 pub(crate) struct Key {
     pub(crate) id: String,
     pub(crate) key: LessSafeKey,
+    digest: String,
 }
 
 /// A file of keys that cannot be used.
@@ -82,6 +83,12 @@ impl KeyRing {
     #[must_use]
     pub fn names(&self) -> Vec<String> {
         self.keys().iter().map(|key| key.id.clone()).collect()
+    }
+
+    /// The name and SHA-256 of each key, by which two processes can compare their keys.
+    #[must_use]
+    pub fn digests(&self) -> Vec<(String, String)> {
+        self.keys().iter().map(|key| (key.id.clone(), key.digest.clone())).collect()
     }
 
     pub(crate) fn keys(&self) -> Arc<[Key]> {
@@ -164,7 +171,8 @@ fn key(line: &str) -> Option<Key> {
         return None;
     }
     let key = UnboundKey::new(&CHACHA20_POLY1305, &bytes).ok()?;
-    Some(Key { id: id.to_owned(), key: LessSafeKey::new(key) })
+    let digest = BASE64.encode(ring::digest::digest(&ring::digest::SHA256, &bytes));
+    Some(Key { id: id.to_owned(), key: LessSafeKey::new(key), digest })
 }
 
 /// A new key as a line of the file, with a name of its own.

@@ -10,9 +10,11 @@
 mod keys;
 mod registry;
 mod seal;
+mod unusable;
 
 pub use self::keys::{InvalidKeyRing, KeyRing, draw_key, generate_key};
 pub use self::registry::registry_login;
 pub use self::seal::{
     NotOpened, has_unsealed, keys_needed, opened, opened_instance_info, opened_step,
 };
+pub use self::unusable::unusable_keys;

@@ -210,7 +210,7 @@ fn refuse_secrets(step: &RequestedStep) -> Result<(), Invalid> {
 }
 
 /// Where the arguments of a step are.
-fn args_of(step: &RequestedStep) -> String {
+pub(crate) fn args_of(step: &RequestedStep) -> String {
     format!("steps.{}.args", step.step)
 }
 
@@ -228,7 +228,7 @@ pub fn opened_step(
 }
 
 /// The key's name and the rest of a sealed secret; none of anything else.
-fn sealed(value: &Value) -> Option<(&str, &str)> {
+pub(crate) fn sealed(value: &Value) -> Option<(&str, &str)> {
     value.as_str()?.strip_prefix(PREFIX)?.split_once(':')
 }
 
@@ -284,7 +284,7 @@ fn opened_map(
     map.iter().map(open).collect()
 }
 
-fn opened_value(
+pub(crate) fn opened_value(
     keys: Option<&KeyRing>,
     node: NodeId,
     above: &str,

@@ -6,12 +6,14 @@ use std::path::{Path, PathBuf};
 
 use bessemer_api::MemberId;
 use bessemer_api::backup::{self, Restored, SoleMember};
+use bessemer_domain::State;
 use bessemer_domain::model::site::{Credential, Host, HostState, Phase, Site, SiteCommand, ports};
 use bessemer_host::files::record::Record;
 use bessemer_host::files::secrets::{Secrets, key_lines};
 use bessemer_host::files::{HostDirs, Membership, hosts_among};
 use bessemer_host::systemd;
 use bessemer_runtime::chain;
+use bessemer_secrets::{KeyRing, unusable_keys};
 
 use super::{Init, Setup};
 use crate::commands::cluster::backup::{at, keys_needed, refusal};
@@ -88,7 +90,7 @@ impl Init {
         lost.remove(&id);
         check_down(&lost)?;
 
-        self.check_keys(&keys_needed(&state), &given)?;
+        self.check_keys(&state, &given)?;
         let mut secrets = given;
         if secrets.ca_certificate.is_empty() || self.is_superseded(site, &secrets)? {
             eprintln!(
@@ -125,19 +127,25 @@ impl Init {
         Ok(is_superseded)
     }
 
-    fn check_keys(&self, needed: &[String], given: &Secrets) -> Result<(), Failure> {
-        let is_missing =
-            |name: &&str| key_lines(&given.secret_keys).all(|(other, _)| other != *name);
-        let missing =
-            needed.iter().map(String::as_str).filter(is_missing).collect::<Vec<_>>().join(", ");
-        let message = format!("the backup has passwords that need the sealing keys {missing}");
-        if missing.is_empty() {
-            return if needed.is_empty() {
-                Ok(())
-            } else {
-                print(&format!("The backup's sealing keys are present: {}.\n", needed.join(", ")))
-            };
-        }
+    fn check_keys(&self, state: &State, given: &Secrets) -> Result<(), Failure> {
+        let needed = keys_needed(state);
+        let mut missing = needed.clone();
+        missing.retain(|name| key_lines(&given.secret_keys).all(|(other, _)| other != name));
+        let wrong = wrong_keys(state, given)?.join(", ");
+        let message = if !missing.is_empty() {
+            format!("the backup has passwords that need the sealing keys {}", missing.join(", "))
+        } else if !wrong.is_empty() {
+            format!(
+                "the sealing keys {wrong} are damaged: they open none of the backup's passwords"
+            )
+        } else if needed.is_empty() {
+            return Ok(());
+        } else {
+            return print(&format!(
+                "The backup's sealing keys are present: {}.\n",
+                needed.join(", ")
+            ));
+        };
         if self.without_keys {
             eprintln!("warning: {message}; set those passwords again");
             return Ok(());
@@ -175,6 +183,21 @@ impl Restoration {
             backup::restore_with(&self.backup, &data, member, ACTOR, keep_only(own, &self.lost));
         print_result(&restored.map_err(|error| refusal(&error))?)
     }
+}
+
+/// The given keys that open none of the passwords which are sealed under their name.
+fn wrong_keys(state: &State, given: &Secrets) -> Result<Vec<String>, Failure> {
+    if given.secret_keys.is_empty() {
+        return Ok(Vec::new());
+    }
+    let file = tempfile::NamedTempFile::new()
+        .and_then(|file| std::fs::write(&file, &given.secret_keys).map(|()| file))
+        .map_err(bessemer_host::Error::file("write to", &std::env::temp_dir()))?;
+    let keys = KeyRing::open(file.path())
+        .map_err(|it| Failure::refused(format!("`secret_keys` in the given keys {}", it.reason)))?;
+    let mut wrong = unusable_keys(Some(&keys), state);
+    wrong.retain(|name| keys.names().contains(name));
+    Ok(wrong)
 }
 
 fn keep_only(own: &Membership, lost: &BTreeMap<u64, IpAddr>) -> Vec<SiteCommand> {

@@ -1,0 +1,54 @@
+//! Tries keys on the stored secrets: the right name does not make a key the right one.
+
+use std::collections::BTreeMap;
+
+use bessemer_domain::State;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::JsonMap;
+use serde_json::Value;
+
+use crate::KeyRing;
+use crate::seal::{args_of, opened_value, sealed};
+
+/// The names of the keys with which secrets are sealed, and of which `keys` opens none.
+#[must_use]
+pub fn unusable_keys(keys: Option<&KeyRing>, state: &State) -> Vec<String> {
+    let mut trial = Trial { keys, has_opened: BTreeMap::new() };
+    for node in state.nodes() {
+        trial.map(node.id, "driver_info", &node.spec.driver_info);
+        trial.map(node.id, "instance_info", &node.spec.instance_info);
+        for step in node.deployment.iter().flat_map(|it| &it.spec.deploy_steps) {
+            trial.map(node.id, &args_of(step), &step.args);
+        }
+    }
+    for target in state.volume_targets().iter() {
+        let path = format!("volume_targets.{}.properties", target.id);
+        trial.map(target.spec.node, &path, &target.spec.properties);
+    }
+    trial.has_opened.into_iter().filter(|(_, works)| !works).map(|(name, _)| name).collect()
+}
+
+struct Trial<'a> {
+    keys: Option<&'a KeyRing>,
+    has_opened: BTreeMap<String, bool>,
+}
+
+impl Trial<'_> {
+    fn map(&mut self, node: NodeId, path: &str, map: &JsonMap) {
+        map.iter().for_each(|(key, value)| self.value(node, path, key, value));
+    }
+
+    fn value(&mut self, node: NodeId, above: &str, key: &str, value: &Value) {
+        match (value, sealed(value)) {
+            (Value::Object(map), _) => self.map(node, &format!("{above}.{key}"), map),
+            (Value::Array(items), _) => {
+                items.iter().for_each(|it| self.value(node, above, key, it))
+            }
+            (_, Some((name, _))) if bessemer_wire::mask::is_secret(key) => {
+                let works = self.has_opened.entry(name.to_owned()).or_default();
+                *works = *works || opened_value(self.keys, node, above, key, value).is_ok();
+            }
+            _ => {}
+        }
+    }
+}
