@@ -10,6 +10,12 @@ use std::collections::BTreeMap;
 use crate::machine::{SealedEvent, State, Subject};
 use crate::model::ids::ConductorId;
 
+/// The name of the stream of events.
+pub const STREAM: &str = "BESSEMER_EVENTS";
+
+/// The header with an event's sequence number within its subject.
+pub const SEQUENCE_HEADER: &str = "Bessemer-Sequence";
+
 /// The maximum number of events buffered while the stream is slow or unavailable: about 20 MB.
 /// Beyond it only the subjects are recorded, and the events are read back from the ledger.
 const EVENTS_MAX: usize = 20_000;

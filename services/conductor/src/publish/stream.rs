@@ -6,9 +6,9 @@ use async_nats::jetstream::context::PublishErrorKind;
 use async_nats::jetstream::message::PublishMessage;
 use async_nats::jetstream::publish::PublishAck;
 use async_nats::jetstream::stream::{Config, LastRawMessageErrorKind, Stream};
-use async_nats::jetstream::{self, Context as JetStream};
+use async_nats::jetstream::{self, Context as JetStream, ErrorCode};
 use bessemer_domain::model::ids::ClusterId;
-use bessemer_domain::process::outbox::{Acknowledgement, Cursor};
+use bessemer_domain::process::outbox::{Acknowledgement, Cursor, SEQUENCE_HEADER, STREAM};
 use bessemer_domain::{SealedEvent, Subject, Timestamp};
 use bessemer_proto::v1::Event;
 use bessemer_wire::time;
@@ -17,17 +17,11 @@ use bytes::Bytes;
 use super::login;
 use crate::config::NatsConfig;
 
-/// The stream's name.
-const STREAM: &str = "BESSEMER_EVENTS";
-
 /// All subjects of the stream are below it.
 const SUBJECT_ROOT: &str = "bessemer.events";
 
 /// The subjects of the events' summaries, which are in no stream.
 const SUMMARY_ROOT: &str = "bessemer.summaries";
-
-/// The event's place in its subject's history.
-const SEQUENCE_HEADER: &str = "Bessemer-Sequence";
 
 /// The event's place in the cluster's history.
 const REVISION_HEADER: &str = "Bessemer-Revision";
@@ -230,9 +224,7 @@ impl EventStream {
             node_name.into_iter().fold(headers, |headers, name| headers.header(NAME_HEADER, name));
         let whole = headers.clone().payload(message.record.clone());
         let outcome = match self.send(subject, whole).await {
-            Err(error) if error.kind() == PublishErrorKind::MaxPayloadExceeded => {
-                self.send(subject, headers).await
-            }
+            Err(error) if is_too_large(&error) => self.send(subject, headers).await,
             outcome => outcome,
         };
         match outcome {
@@ -272,6 +264,14 @@ impl EventStream {
     ) -> Result<PublishAck, jetstream::context::PublishError> {
         self.jetstream.send_publish(nats_subject(subject), message).await?.await
     }
+}
+
+/// The limit is the server's `max_payload`, or the stream's `max_msg_size`.
+fn is_too_large(error: &jetstream::context::PublishError) -> bool {
+    let cause =
+        std::error::Error::source(error).and_then(|it| it.downcast_ref::<jetstream::Error>());
+    error.kind() == PublishErrorKind::MaxPayloadExceeded
+        || cause.is_some_and(|it| it.error_code() == ErrorCode::STREAM_MESSAGE_EXCEEDS_MAXIMUM)
 }
 
 /// Whether it removes messages by itself.
