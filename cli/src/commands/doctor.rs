@@ -42,6 +42,7 @@ fn lines(finding: &Finding) -> String {
     let severity = match finding.severity.as_str() {
         "ok" => style("ok     ").green(),
         "warning" => style("warning").yellow(),
+        "unknown" => style("unknown").dim(),
         _ => style("problem").red(),
     };
     let mut lines = format!("{severity}  {:<10}  {}\n", finding.about, escaped(&finding.message));

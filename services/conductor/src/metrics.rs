@@ -30,6 +30,7 @@ pub(crate) struct Metrics {
     power_sync_lag: Gauge<f64, AtomicU64>,
     /// Since when there has been something to publish.
     behind_since: Arc<Mutex<Option<Instant>>>,
+    published_at: Arc<Mutex<Option<Instant>>>,
 }
 
 fn power_outcome(outcome: &str) -> Labels<1> {
@@ -59,6 +60,7 @@ impl Metrics {
             power_looks,
             power_sync_lag: Gauge::default(),
             behind_since: Arc::default(),
+            published_at: Arc::default(),
         }
     }
 
@@ -123,6 +125,18 @@ impl Metrics {
         self.unpublished.set(i64::try_from(subjects).unwrap_or(i64::MAX));
         let mut since = self.behind_since.lock().unwrap_or_else(PoisonError::into_inner);
         *since = if subjects == 0 { None } else { since.or_else(|| Some(Instant::now())) };
+    }
+
+    /// Notes that the stream has taken an event, or has all of a subject's.
+    pub(crate) fn publishing_advanced(&self) {
+        *self.published_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// The time for which there has been a backlog without progress.
+    pub(crate) fn stalled_for(&self) -> Duration {
+        let published_at = *self.published_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let behind_for = self.backlog().1.unwrap_or_default();
+        published_at.map_or(behind_for, |at| at.elapsed().min(behind_for))
     }
 
     /// Counts a look at a node's power.

@@ -21,7 +21,12 @@ pub(super) async fn page(
     let request = v1::GetDiagnosisRequest::default();
     let findings =
         Box::pin(dashboard.api.get_diagnosis(&Requester::new(who), request)).await?.findings;
-    let severities = [("problem", Phase::Failed), ("warning", Phase::Busy), ("ok", Phase::Active)];
+    let severities = [
+        ("problem", Phase::Failed),
+        ("warning", Phase::Busy),
+        ("unknown", Phase::Idle),
+        ("ok", Phase::Active),
+    ];
     let main = html! {
         div.head { h1 { "Doctor" } a.button href="/doctor" { "Check again" } }
         section.panel aria-label="Findings" { div.scroll tabindex="0" { table.findings {

@@ -61,6 +61,7 @@ impl Api {
                 .collect(),
             could_found_cluster: self.options.cluster_id.is_none()
                 && self.config.members.len() == 1,
+            ..v1::ClusterStatus::default()
         })
     }
 

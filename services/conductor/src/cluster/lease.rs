@@ -145,6 +145,7 @@ fn condition(heartbeats: &Heartbeats) -> ConductorCondition {
         unpublished_subjects,
         unpublished_since: behind_for.map(|behind_for| (now - behind_for).into()),
         certificate_expires_at: heartbeats.transport.certificate_expires_at().map(Into::into),
+        stalled_seconds: heartbeats.metrics.stalled_for().as_secs(),
         said_at: Some(now.into()),
         feature_level: FeatureLevel::SUPPORTED.0,
         ramdisks: Some(bessemer_wire::machine::ramdisks_to_proto(heartbeats.ramdisks)),

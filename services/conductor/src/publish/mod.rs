@@ -209,7 +209,9 @@ async fn complete(
     subject: Subject,
     at_hand: Vec<SealedEvent>,
 ) -> Result<(), (Subject, PublishError)> {
-    bring_up(publisher, stream, &subject, at_hand).await.map_err(|error| (subject, error))
+    bring_up(publisher, stream, &subject, at_hand).await.map_err(|error| (subject, error))?;
+    publisher.metrics.publishing_advanced();
+    Ok(())
 }
 
 /// Brings one subject up to its newest event, beginning with those at hand.
@@ -249,6 +251,7 @@ async fn bring_up(
                     cursor = stream
                         .publish(cluster_id, subject, name.as_deref(), &event, cursor)
                         .await?;
+                    publisher.metrics.publishing_advanced();
                 }
             }
         }

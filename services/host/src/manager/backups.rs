@@ -22,6 +22,7 @@ use crate::plan::backups::{self, Backup, Cleanup, timestamp};
 
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
+const REPORTED_MAX: usize = 5;
 const HEADER_BYTES_MAX: u64 = 1 << 20;
 
 pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
@@ -31,8 +32,11 @@ pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
         let view = manager.view();
         // Without a quorum, the history is unknown, and the operator needs this most.
         let suffix = view.as_ref().map_or_else(|| ".backup".to_owned(), suffix);
-        let present = block_in_place(|| list(&directory, &suffix));
+        let mut present = block_in_place(|| list(&directory, &suffix));
+        present.sort();
+        let paths = present.iter().rev().map(|it| directory.join(&it.name).display().to_string());
         manager.status.send_modify(|status| {
+            status.backups = paths.take(REPORTED_MAX).collect();
             status.last_backup_at = present.iter().map(|it| it.written_at).max().map(Into::into);
         });
         let mut result = Ok(());

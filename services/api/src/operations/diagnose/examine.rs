@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use bessemer_proto::v1::{ClusterStatus, Conductor, Member, Node, ProcessVersion};
+use bessemer_proto::v1::{
+    ClusterStatus, Conductor, ConductorCondition, Member, Node, ProcessVersion,
+};
 use bessemer_wire::quantity;
 use prost_types::Timestamp;
 
@@ -17,7 +19,7 @@ const LAG_MAX: u64 = 10_000;
 const RENEW_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
 
 /// Events are published within a second; what takes longer than this waits for something.
-const PUBLISHED_WITHIN: Duration = Duration::from_secs(30);
+pub(super) const PUBLISHED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Names that are given as examples.
 const EXAMPLES_MAX: usize = 3;
@@ -27,6 +29,8 @@ const EXAMPLES_MAX: usize = 3;
 pub(super) enum Severity {
     /// As it should be.
     Ok,
+    /// It could not be observed.
+    Unknown,
     /// It works, and might not for long.
     Warning,
     /// Something does not work.
@@ -41,6 +45,18 @@ pub(super) struct Finding {
     pub(super) message: String,
     /// What to do about it; empty when nothing is to be done.
     pub(super) advice: String,
+}
+
+impl Finding {
+    /// Without a quorum, the state can be of any age, and only what was asked directly is known.
+    pub(super) fn mark_stale(&mut self) {
+        if self.severity == Severity::Ok
+            && !["images", "space", "netboot", "backups"].contains(&self.about)
+        {
+            self.severity = Severity::Unknown;
+            self.message = format!("there is no quorum; last recorded: {}", self.message);
+        }
+    }
 }
 
 /// A member, and what it said of itself.
@@ -74,6 +90,7 @@ pub(super) struct Seen {
     pub(super) now: SystemTime,
     /// Whether `bessemer init` set the site up.
     pub(super) has_hosts: bool,
+    pub(super) has_quorum: bool,
     /// Whether cleaning erases all data on every node.
     pub(super) erases_all: bool,
 }
@@ -104,6 +121,14 @@ impl Subject {
         self.1.push(Finding { severity, about: self.0, message, advice: advice.into() });
     }
 
+    pub(super) fn ok(&mut self, message: String) {
+        self.note(Severity::Ok, message, "");
+    }
+
+    pub(super) fn unknown(&mut self, message: String) {
+        self.note(Severity::Unknown, message, "");
+    }
+
     pub(super) fn warn(&mut self, message: String, advice: impl Into<String>) {
         self.note(Severity::Warning, message, advice);
     }
@@ -115,7 +140,7 @@ impl Subject {
     /// The findings; when there are none, that all is well.
     pub(super) fn or_well(mut self, well: impl FnOnce() -> String) -> Vec<Finding> {
         if self.1.is_empty() {
-            self.note(Severity::Ok, well(), "");
+            self.ok(well());
         }
         self.1
     }
@@ -279,6 +304,12 @@ fn one_member(subject: &mut Subject, member: &Member, said: &Result<Said, String
     }
 }
 
+/// By the conductor's own clock if it reports that, so that a wrong one does not matter.
+pub(super) fn behind_for(condition: &ConductorCondition, now: SystemTime) -> Option<Duration> {
+    let now = condition.said_at.unwrap_or_else(|| now.into());
+    quantity::between(condition.unpublished_since.as_ref(), Some(&now))
+}
+
 fn conductors(seen: &Seen) -> Vec<Finding> {
     let mut subject = Subject("conductors", Vec::new());
     let online: Vec<_> = seen.conductors.iter().filter(|conductor| conductor.online).collect();
@@ -295,8 +326,7 @@ fn conductors(seen: &Seen) -> Vec<Finding> {
         let Some(condition) = &conductor.condition else { continue };
         let expires_at = condition.certificate_expires_at.as_ref();
         certificate(&mut subject, &format!("conductor {}", conductor.id), expires_at, seen.now);
-        let since = condition.unpublished_since.and_then(|at| SystemTime::try_from(at).ok());
-        let behind_for = since.and_then(|since| seen.now.duration_since(since).ok());
+        let behind_for = behind_for(condition, seen.now);
         if let Some(behind_for) = behind_for.filter(|it| *it > PUBLISHED_WITHIN) {
             let (id, behind_for) = (&conductor.id, quantity::duration(behind_for));
             let message = format!("{id} has had events to publish for {behind_for}");
@@ -392,7 +422,7 @@ pub(super) fn listed<T: std::fmt::Display>(items: impl IntoIterator<Item = T>) -
 
 #[cfg(test)]
 mod tests {
-    use bessemer_proto::v1::{ConductorCondition, Metadata, NodeSpec, NodeStatus, WaitingOn};
+    use bessemer_proto::v1::{Metadata, NodeSpec, NodeStatus, WaitingOn};
 
     use super::Severity::{Problem, Warning};
     use super::*;
@@ -446,6 +476,7 @@ mod tests {
             processes: Vec::new(),
             images: Ok(4),
             has_hosts: false,
+            has_quorum: true,
             erases_all: false,
             now: SystemTime::UNIX_EPOCH + Duration::from_secs(1000),
         }

@@ -3,8 +3,10 @@
 mod causes;
 mod cleaning;
 mod clocks;
+mod events;
 mod examine;
 mod isolation;
+mod keys;
 mod settings;
 mod site;
 
@@ -13,6 +15,7 @@ use std::time::{Duration, SystemTime};
 
 use bessemer_domain::model::site::HostState;
 use bessemer_proto::v1;
+use bessemer_secrets::{KeyRing, unusable_keys};
 use bessemer_wire::Failure;
 use futures::future::join_all;
 
@@ -28,7 +31,8 @@ impl Api {
         requester: &Requester,
         _request: v1::GetDiagnosisRequest,
     ) -> Result<v1::Diagnosis, Failure> {
-        self.try_catch_up().await;
+        // The second attempt outlasts an election.
+        let has_quorum = self.try_catch_up().await || self.try_catch_up().await;
         let state = self.ledger.state();
         let caches = self.image_caches();
         let members = self.list_members(requester, v1::ListMembersRequest {}).await?.members;
@@ -53,6 +57,7 @@ impl Api {
             processes: versions.processes,
             nodes: self.nodes_with_problems().await?,
             images,
+            has_quorum,
             has_hosts: !hosts.is_empty(),
             erases_all: cleaning::erases_all(&state),
             now: bessemer_runtime::clock::now(),
@@ -66,8 +71,11 @@ impl Api {
             [clocks::findings(&seen, &state, &wrong_clocks), examine(&seen)].concat();
         findings.retain(|it| problems.is_empty() || it.about != "cleaning");
         findings.extend(if sees_all { isolation::findings(&state) } else { Vec::new() });
-        diagnosis.findings =
-            findings.into_iter().chain(problems).chain(site.findings()).map(to_proto).collect();
+        findings.extend([problems, site.findings(), keys::findings(&seen)].concat());
+        if !has_quorum {
+            findings.iter_mut().for_each(Finding::mark_stale);
+        }
+        diagnosis.findings = findings.into_iter().map(to_proto).collect();
         Ok(diagnosis)
     }
 
@@ -76,13 +84,23 @@ impl Api {
         requester: &Requester,
         request: v1::GetStatusRequest,
     ) -> Result<v1::ClusterStatus, Failure> {
-        self.get_status(requester, request).await
+        let mut status = self.get_status(requester, request).await?;
+        status.sealing_key_digests.extend(self.keys.iter().flat_map(KeyRing::digests));
+        let keys = self.keys.clone();
+        let state = self.ledger.state();
+        // Off the ledger's thread, because it reads every node.
+        let trial = tokio::task::spawn_blocking(move || unusable_keys(keys.as_ref(), &state));
+        status.unusable_sealing_keys = trial.await.map_err(|_| Failure::Stopping)?;
+        Ok(status)
     }
 
     async fn see_member(&self, requester: &Requester, mut member: v1::Member) -> SeenMember {
         let sent_at = bessemer_runtime::clock::now();
         let status = if member.id == self.config.member_id {
-            self.get_status(requester, v1::GetStatusRequest {}).await.map(Some).map_err(Into::into)
+            self.get_peer_status(requester, v1::GetStatusRequest {})
+                .await
+                .map(Some)
+                .map_err(Into::into)
         } else {
             members::status(&self.transport, &member.address).await
         };
@@ -146,6 +164,7 @@ fn skew(status: &v1::ClusterStatus, sent_at: SystemTime) -> Duration {
 fn to_proto(finding: Finding) -> v1::Finding {
     let severity = match finding.severity {
         Severity::Ok => "ok",
+        Severity::Unknown => "unknown",
         Severity::Warning => "warning",
         Severity::Problem => "problem",
     };

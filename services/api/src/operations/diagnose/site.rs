@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use bessemer_domain::State;
-use bessemer_domain::model::conductor::PublishTarget;
-use bessemer_domain::model::site::{HostState, Phase, SLOTS, Service, Site, settings};
+use bessemer_domain::model::site::{HostState, Phase, Site, settings};
 use bessemer_proto::v1;
 use bessemer_wire::quantity;
 
@@ -35,7 +34,7 @@ impl SeenSite<'_> {
         findings
     }
 
-    fn site(&self) -> &Site {
+    pub(super) fn site(&self) -> &Site {
         self.state.site()
     }
 
@@ -49,7 +48,7 @@ impl SeenSite<'_> {
         self.hosts.iter().filter_map(|host| Some((host.id, host.status.as_ref()?)))
     }
 
-    fn running(&self, service: &str) -> Vec<u64> {
+    pub(super) fn running(&self, service: &str) -> Vec<u64> {
         self.statuses()
             .filter(|(_, it)| it.services.iter().any(|it| it == service))
             .map(|(id, _)| id)
@@ -177,44 +176,14 @@ impl SeenSite<'_> {
                 subject.warn(message, advice);
             }
         }
+        if self.members().count() < self.cluster.members.len() || !self.inventory.errors.is_empty()
+        {
+            subject.unknown("some members or caches do not report their free space".to_owned());
+        }
         let least = disks.iter().map(|(_, disk)| disk.free_bytes).min().unwrap_or_default();
         subject.or_well(|| {
             format!("at least {} free for each member and cache", quantity::bytes(least))
         })
-    }
-
-    fn events(&self) -> Vec<Finding> {
-        let mut subject = Subject("events", Vec::new());
-        let online = self.state.conductors().filter(|it| it.online).map(|it| &it.id);
-        let (publishers, others): (Vec<_>, Vec<_>) =
-            online.partition(|id| self.state.publish_target(id).is_some());
-        let url = self.site().value(settings::NATS_URL.name);
-        let servers = self.site().servers(Service::Nats).count();
-        if url == settings::OFF
-            || (url == "hosts" && servers == 0 && self.state.publishers().next().is_none())
-        {
-            return subject.or_well(|| "not published to NATS".to_owned());
-        }
-        let advice =
-            "check that NATS is up, and nats.url in `bessemer cluster settings`; nothing is lost";
-        if publishers.is_empty() {
-            subject.warn("no online conductor publishes to NATS".to_owned(), advice);
-        } else if !others.is_empty() {
-            subject
-                .warn(format!("{} cannot take over publishing to NATS", listed(&others)), advice);
-        }
-        if url == "hosts" && self.state.publishers().all(|(_, it)| it == PublishTarget::Site) {
-            let running = self.running("nats").len();
-            let hosts = self.site().running_hosts().count();
-            let message = format!("NATS runs on {running} of {hosts} hosts");
-            let advice = "install nats-server on three hosts; upgraded ones need nats.url=hosts";
-            if running * 2 <= servers {
-                subject.problem(message, advice);
-            } else if running < SLOTS && hosts.max(servers) >= SLOTS {
-                subject.warn(message, advice);
-            }
-        }
-        subject.or_well(|| format!("published to NATS by {}", listed(&publishers)))
     }
 
     fn hosts(&self) -> Vec<Finding> {
@@ -290,6 +259,17 @@ impl SeenSite<'_> {
             || "no host has a backup".to_owned(),
             |it| format!("the newest is {} old", quantity::duration(it)),
         );
+        let silent = listed(self.hosts.iter().filter(|it| it.status.is_none()).map(|it| it.id));
+        // The operator now chooses between waiting, a recovery and a restore.
+        for (id, status) in self.statuses().filter(|_| !self.cluster.has_quorum) {
+            status.backups.iter().for_each(|path| subject.ok(format!("host {id} has {path}")));
+        }
+        if !silent.is_empty() {
+            subject.unknown(format!("host {silent} does not report its backups"));
+            if age.is_none() {
+                return subject.1;
+            }
+        }
         if interval.is_zero() {
             return subject.or_well(|| format!("switched off; {message}"));
         }

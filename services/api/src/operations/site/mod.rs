@@ -43,9 +43,9 @@ impl Api {
         Ok(())
     }
 
-    /// For reads that must also work without a quorum.
-    pub(super) async fn try_catch_up(&self) {
-        tokio::time::timeout(CATCH_UP_TIMEOUT, self.ledger.catch_up()).await.ok();
+    /// For reads that must also work without a quorum. Returns whether the state is current.
+    pub(super) async fn try_catch_up(&self) -> bool {
+        matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, self.ledger.catch_up()).await, Ok(Ok(())))
     }
 
     /// Whether the feature level allows changes to the site.
