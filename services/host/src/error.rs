@@ -8,6 +8,7 @@ use bessemer_runtime::telemetry::TelemetryError;
 use bessemer_runtime::tls::{InvalidTls, InvalidUrl};
 
 use crate::plan::dnsmasq::Unservable;
+use crate::plan::watchdog::Fault;
 
 /// Each message is complete without its source, because `doctor` shows it as one line.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +25,12 @@ pub enum Error {
     OtherKeys(PathBuf),
     #[error("{file} is not updated, because its service would not start with it: {reason}")]
     NotUpdated { file: &'static str, reason: String },
+    #[error("{program} would not start again: {reason}")]
+    WouldNotStart { program: &'static str, reason: String },
+    #[error("the NATS server {0}; the manager restarts it until it works")]
+    Nats(Fault),
+    #[error("the NATS server is stopped until the disk of {} has free space", .0.display())]
+    DiskFull(PathBuf),
     #[error(transparent)]
     Tls(#[from] InvalidTls),
     #[error(transparent)]

@@ -86,7 +86,10 @@ impl Daemon {
             return Ok(child.id());
         }
         // The shell ends the program when this process closes its input, even by being killed.
-        let script = r#"exec 3<&0; (read -r _ <&3; kill 0) & exec "$@" 3<&-"#;
+        // A program that hangs is killed five seconds later.
+        let script = r#"exec 3<&0; (read -r _ <&3; trap '' TERM; kill 0
+            for _ in $(seq 50); do kill -0 $$ || exit; sleep 0.1; done; kill -9 0) >&- 2>&- &
+            exec "$@" 3<&-"#;
         self.end_child();
         let mut shell = Command::new("/bin/sh");
         std::os::unix::process::CommandExt::process_group(&mut shell, 0);

@@ -8,10 +8,13 @@ use tokio::time::sleep;
 
 use super::Manager;
 use crate::certificates::{self, Renew};
-use crate::files::{Snapshot, secrets};
+use crate::files::{Service, Snapshot, secrets};
 use crate::{Error, plan};
 
 const INTERVAL: Duration = Duration::from_secs(3);
+
+/// A configuration also names files that are in no snapshot.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) async fn maintain_keys(manager: Arc<Manager>) -> Result<(), Error> {
     loop {
@@ -24,6 +27,34 @@ pub(super) async fn maintain_keys(manager: Arc<Manager>) -> Result<(), Error> {
         let authority = plan::certificates::check_authority(&files, bessemer_runtime::clock::now());
         manager.report("renewal", renewed.and(authority));
         sleep(INTERVAL).await;
+    }
+}
+
+/// Reports a file with which its service would not start again.
+pub(super) async fn check_configs(manager: Arc<Manager>) -> Result<(), Error> {
+    loop {
+        sleep(INTERVAL).await;
+        let checked = manager.snapshot().await;
+        let mut delay = RECHECK_INTERVAL;
+        for service in Service::ALL {
+            let result = manager.checks.config(service, &manager.dirs.file(service.file())).await;
+            // A renewal or an editor was halfway.
+            if manager.snapshot().await != checked {
+                break;
+            }
+            delay = if result.is_ok() { delay } else { INTERVAL };
+            let program = service.program();
+            manager.report(
+                service.file(),
+                result.map_err(|reason| Error::WouldNotStart { program, reason }),
+            );
+        }
+        let until_changed = async {
+            while manager.dirs.snapshot() == checked {
+                sleep(super::INTERVAL).await;
+            }
+        };
+        tokio::time::timeout(delay, until_changed).await.ok();
     }
 }
 

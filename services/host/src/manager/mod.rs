@@ -8,6 +8,7 @@ mod credentials;
 mod daemon;
 mod follow;
 mod local;
+mod nats;
 mod retirement;
 mod server;
 mod services;
@@ -86,6 +87,7 @@ pub async fn run(
     tasks.spawn(follow::run(Arc::clone(&manager), mode));
     tasks.spawn(follow::submit_pending(Arc::clone(&manager)));
     tasks.spawn(local::maintain_keys(Arc::clone(&manager)));
+    tasks.spawn(local::check_configs(Arc::clone(&manager)));
     tasks.spawn(backups::run(Arc::clone(&manager)));
     tokio::select! {
         () = stop.cancelled() => return Ok(()),

@@ -44,12 +44,7 @@ impl Services {
     }
 
     pub(super) async fn run(&mut self, manager: &Manager) {
-        let nats = async {
-            loop {
-                manager.report_service(NATS, run_nats(manager, &mut self.nats).await);
-                sleep(INTERVAL).await;
-            }
-        };
+        let nats = super::nats::run(manager, &mut self.nats);
         let dnsmasq = async {
             loop {
                 manager.report_service(NETWORK_BOOT, run_dnsmasq(manager, &mut self.dnsmasq).await);
@@ -64,11 +59,6 @@ impl Services {
     }
 }
 
-async fn run_nats(manager: &Manager, daemon: &mut Daemon) -> Result<bool, Error> {
-    let Some(view) = manager.view() else { return Ok(false) };
-    manager.supervise(daemon, nats::plan(&manager.dirs, &view, &manager.snapshot().await)?).await
-}
-
 async fn run_dnsmasq(manager: &Manager, daemon: &mut Daemon) -> Result<bool, Error> {
     let plan = dnsmasq::plan(&manager.dirs, manager.view().as_ref(), &manager.dirs.snapshot())?;
     let unmanaged = || DaemonPlan { runs: !daemon.is_disabled(), ..DaemonPlan::default() };
@@ -78,7 +68,11 @@ async fn run_dnsmasq(manager: &Manager, daemon: &mut Daemon) -> Result<bool, Err
 
 impl Manager {
     /// Returns whether the service's process runs.
-    async fn supervise(&self, daemon: &mut Daemon, plan: DaemonPlan) -> Result<bool, Error> {
+    pub(super) async fn supervise(
+        &self,
+        daemon: &mut Daemon,
+        plan: DaemonPlan,
+    ) -> Result<bool, Error> {
         if plan.stops {
             block_in_place(|| daemon.stop())?;
         }
@@ -88,7 +82,7 @@ impl Manager {
         Ok(plan.runs && block_in_place(|| daemon.ensure())?)
     }
 
-    fn report_service(&self, name: &str, is_running: Result<bool, Error>) {
+    pub(super) fn report_service(&self, name: &str, is_running: Result<bool, Error>) {
         self.status.send_modify(|status| {
             status.services.retain(|it| it != name);
             status.services.extend(matches!(is_running, Ok(true)).then(|| name.to_owned()));

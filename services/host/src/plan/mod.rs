@@ -10,6 +10,7 @@ pub mod rotation;
 pub mod templates;
 #[cfg(test)]
 mod tests;
+pub mod watchdog;
 
 use std::path::PathBuf;
 
