@@ -19,7 +19,6 @@ from testbed.redfish import SYSTEM, Bmc, CallbackSystem
 MAC = "52:54:00:00:00:01"
 NODE = "nodes/metal3~host"
 BMC_PASSWORD = "password-of-the-bmc"
-BMC_PORT = 8001
 SAMPLE = Path("/run/www/sample.qcow2")
 SAMPLE_URL = f"http://{GATEWAY}:8000/{SAMPLE.name}"
 
@@ -42,7 +41,9 @@ class Machine:
         self._agent: Process | None = None
         self._is_booting = threading.Event()
         bmc = Bmc(release.processes, CallbackSystem(self._power_on, self._power_off, "UEFI"))
-        release.kubelet.extra_targets[GATEWAY, BMC_PORT] = ("127.0.0.1", int(bmc.url.rpartition(":")[2]))
+        # Forwarding takes effect later, so a shared port could still lead to an earlier machine.
+        self._bmc_port = int(bmc.url.rpartition(":")[2])
+        release.kubelet.extra_targets[GATEWAY, self._bmc_port] = ("127.0.0.1", self._bmc_port)
 
     def enroll(self) -> None:
         rest = self._release.rest
@@ -54,7 +55,7 @@ class Machine:
             "properties": {"capabilities": "boot_mode:uefi", "skip_boot_check": True},
             "automated_clean": False,
             "driver_info": {
-                "redfish_address": f"http://{GATEWAY}:{BMC_PORT}",
+                "redfish_address": f"http://{GATEWAY}:{self._bmc_port}",
                 "redfish_system_id": SYSTEM,
                 "redfish_username": "admin",
                 "redfish_password": BMC_PASSWORD,
