@@ -13,11 +13,12 @@ from gitops import gitops
 from kubelet import Kubelet
 from lifecycle import lifecycle
 from machine import serve_sample
+from quorum import quorum
 from release import Release
 from testbed.processes import Processes, run
 from values import check_values
 
-SCENARIOS = {"lifecycle": lifecycle, "gitops": gitops}
+SCENARIOS = {"quorum": quorum, "lifecycle": lifecycle, "gitops": gitops}
 
 
 def main() -> None:

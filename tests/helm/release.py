@@ -28,10 +28,10 @@ BALANCER: Json = {
 MINIMAL: Json = {"image.repository": "bessemer", "network.loadBalancer": BALANCER}
 
 
-def helm(verb: str, values: Json, *options: str) -> subprocess.CompletedProcess[str]:
+def helm(verb: str, values: Json, *options: str, chart: Path = CHART) -> subprocess.CompletedProcess[str]:
     """`values` has dotted paths as keys."""
     settings = [f"--set-json={key}={json.dumps(value)}" for key, value in values.items()]
-    command = ["helm", verb, "bessemer", str(CHART), *settings, *options]
+    command = ["helm", verb, "bessemer", str(chart), *settings, *options]
     return subprocess.run(command, capture_output=True, text=True, timeout=360)
 
 

@@ -41,6 +41,7 @@
   {{- if and (ne $old $new) (ne $change $.Values.api.confirmResize) }}
     {{- fail (printf "api.replicas does not change Raft's membership, and stopping voters can lose the quorum. Follow 'Change the number of members' in docs/kubernetes.md, and set api.confirmResize=%s" $change) }}
   {{- end }}
+  {{- include "bessemer.validate.quorum" (list $ . (min $old $new)) }}
 {{- end }}
 {{- end }}
 

@@ -36,8 +36,13 @@ spec:
   replicas: {{ if and $.Values.maintenance (eq $component "conductor") }}0{{ else }}{{ len $own.hosts }}{{ end }}
   # A pod's number is its member id.
   ordinals: {start: 1}
-  # No member is ready without a quorum. Updates still replace one pod at a time.
+  # No member is ready without a quorum, so all must start together. See _rollout.tpl for updates.
   podManagementPolicy: Parallel
+  {{- if eq $component "api" }}
+  # A member is ready once it knows a leader. This gives it time to catch up before the next stops.
+  minReadySeconds: 15
+  # updateStrategy must stay unset: operators patch it to pause a rollout, and Helm would revert that.
+  {{- end }}
   selector:
     matchLabels: {{ $selector }}
   template:
