@@ -90,6 +90,20 @@ groups:
         annotations:
           summary: Events of conductor {{ $labels.instance }} have not all been published for {{ $value | humanizeDuration }}
           description: Nothing is lost, the stream is completed from the ledger. Is NATS up?
+      - alert: BessemerClockWrong
+        expr: abs(bessemer_api_clock_timestamp_seconds - timestamp(bessemer_api_clock_timestamp_seconds)) > 15
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} from that of Prometheus
+          description: Check NTP on both. `bessemer doctor` names the clocks that differ from the majority's.
+      - alert: BessemerLedgerTimeAhead
+        expr: min(bessemer_api_ledger_ahead_seconds) > 15
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The time of new events is {{ $value | humanizeDuration }} ahead of the clocks
+          description: Check the clocks. If they are right, finish the upgrade, so that the leader can set the time back.
       - alert: BessemerCertificateEnds
         expr: >-
           (bessemer_api_certificate_expires_timestamp_seconds
