@@ -2,6 +2,7 @@
 
 mod collector;
 mod recent;
+mod repeats;
 
 use std::fs::File;
 use std::io::IsTerminal;
@@ -19,6 +20,7 @@ use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 use self::collector::Collector;
 pub use self::recent::{RecentLines, keep_recent, take_recent};
+use self::repeats::Limited;
 use crate::trace;
 
 static COLLECTOR: OnceLock<Collector> = OnceLock::new();
@@ -144,11 +146,25 @@ pub fn init_instance(
     });
     let traces = tracing_opentelemetry::layer().with_tracer(tracer).with_filter(is_traced);
     let logs = if let Some(path) = &config.file {
-        fmt::layer().with_writer(Mutex::new(Redacting(append(path)?))).with_ansi(false).boxed()
+        fmt::layer()
+            .with_writer(Mutex::new(Redacting(append(path)?)))
+            .with_ansi(false)
+            .map_event_format(Limited::new)
+            .boxed()
     } else if std::io::stderr().is_terminal() {
-        fmt::layer().with_writer(|| Redacting(std::io::stderr())).with_target(false).boxed()
+        let has_color = std::env::var_os("NO_COLOR").is_none_or(|it| it.is_empty());
+        let format = fmt::format().with_target(false).with_ansi(has_color);
+        fmt::layer()
+            .with_writer(|| Redacting(std::io::stderr()))
+            .event_format(Limited::new(format))
+            .boxed()
     } else {
-        fmt::layer().with_writer(|| Redacting(std::io::stderr())).json().flatten_event(true).boxed()
+        fmt::layer()
+            .with_writer(|| Redacting(std::io::stderr()))
+            .json()
+            .flatten_event(true)
+            .map_event_format(Limited::new)
+            .boxed()
     };
     let copy = fmt::layer().with_writer(|| Redacting(recent::Writer)).with_ansi(false);
     let copy = recent::is_kept().then(|| copy.without_time().with_target(false).boxed());
