@@ -24,7 +24,9 @@ use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 use tower::Layer;
 
-use crate::background::{clocks, expiry, health, hosts, images, metrics, retention, site};
+use crate::background::{
+    clocks, expiry, health, hosts, images, metrics, retention, return_guard, site,
+};
 use crate::config::Timing;
 use crate::operations::api::Api;
 use crate::operations::command_metrics::CommandMetrics;
@@ -308,6 +310,7 @@ async fn assemble(
         file_settings,
         cache_pool: image_caches,
         leases: Mutex::new(Leases::default()),
+        has_awaited_notice: false.into(),
         progress: Mutex::new(Heard::default()),
         conditions,
         subscriptions,
@@ -386,6 +389,7 @@ async fn run(
     let (reporter, health) = tonic_health::server::health_reporter();
     let mut tasks = JoinSet::new();
     tasks.spawn(clocks::run(Arc::clone(&api)));
+    tasks.spawn(return_guard::run(Arc::clone(&api)));
     tasks.spawn(expiry::run(Arc::clone(&api)));
     tasks.spawn(site::follow(Arc::clone(&api)));
     tasks.spawn(site::report_files(Arc::clone(&api)));

@@ -31,6 +31,15 @@ pub enum Error {
     Nats(Fault),
     #[error("the NATS server is stopped until the disk of {} has free space", .0.display())]
     DiskFull(PathBuf),
+    #[error(
+        "this host has been retired: {0}. To use it again, move its configuration and data away, \
+             and join as a new host"
+    )]
+    Retired(String),
+    #[error(
+        "{0}. It may control the same machines: switch it off, or stop and disable its services"
+    )]
+    RetiredHostAnswers(String),
     #[error(transparent)]
     Tls(#[from] InvalidTls),
     #[error(transparent)]

@@ -60,6 +60,7 @@ impl Serve {
         stop: &CancellationToken,
     ) -> Result<(), Failure> {
         let dirs = &self.dirs;
+        dirs.check_not_retired()?;
         let own = dirs.membership()?;
         certificates::renew(dirs, &own, Renew::Due)?;
         let (member, options) = configs::member(dirs)?;
@@ -81,9 +82,12 @@ impl Serve {
         // Before the conductor, whose id would be another host's if the member's is.
         let client = ready::client(dirs, &own)?;
         tokio::select! {
-            Some(ended) = services.join_next() => return ended.map_err(failed("serve"))?,
-            voter = retry(async || ready::until_voter(&client, &own).await) => voter?,
+                    Some(ended) = services.join_next() => {
+        dirs.check_not_retired()?;
+        return ended.map_err(failed("serve"))?;
         }
+                    voter = retry(async || ready::until_voter(&client, &own).await) => voter?,
+                }
         joined.cancel();
         let agent =
             conductor.fake.as_ref().map(|fake| fake.agent_program.clone()).unwrap_or_default();

@@ -7,4 +7,5 @@ pub(crate) mod hosts;
 pub(crate) mod images;
 pub(crate) mod metrics;
 pub(crate) mod retention;
+pub(crate) mod return_guard;
 pub(crate) mod site;

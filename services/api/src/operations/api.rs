@@ -1,6 +1,7 @@
 //! The state that all operations share, and how they read the ledger and submit commands.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, SystemTime};
 
@@ -48,6 +49,8 @@ pub(crate) struct Api {
     pub(crate) commits: Arc<Commits>,
     pub(crate) cache_pool: Pool,
     pub(crate) leases: Mutex<Leases>,
+    /// Whether a site that has replaced this one has had the time to stop it.
+    pub(crate) has_awaited_notice: AtomicBool,
     /// Where the step stands that a node is at.
     pub(crate) progress: Mutex<Heard<NodeId, v1::Progress>>,
     /// How conductors are, by their ids.

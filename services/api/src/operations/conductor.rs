@@ -1,5 +1,6 @@
 //! What conductors ask: commands, heartbeats, a replica.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -66,7 +67,9 @@ impl Api {
         }
         let incarnation = request.incarnation.parse()?;
         let registered = self.renew(&conductor, incarnation, request.progress, request.condition);
-        if !(registered && self.leads().await) {
+        let may_grant =
+            || self.has_awaited_notice.load(Ordering::Relaxed) || self.site().hosts.is_empty();
+        if !(registered && self.leads().await && may_grant()) {
             return Ok(v1::HeartbeatResponse { registered, ..v1::HeartbeatResponse::default() });
         }
         let voters = self.ledger.status().members.into_iter().filter(|member| member.voter);

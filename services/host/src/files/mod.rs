@@ -91,6 +91,11 @@ impl HostDirs {
         }
     }
 
+    pub fn check_not_retired(&self) -> Result<(), Error> {
+        let reason = self.read(record::RETIRED_FILE)?;
+        reason.map_or(Ok(()), |it| Err(Error::Retired(it.trim().to_owned())))
+    }
+
     pub fn membership(&self) -> Result<Membership, Error> {
         Membership::read(&self.file(Service::Member.file()))
     }

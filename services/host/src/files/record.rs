@@ -1,6 +1,7 @@
 //! `host.json`, in which the manager records what it has applied, and `pending-settings.json`.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use bessemer_domain::model::site::{Credential, Rotation};
 use serde::de::DeserializeOwned;
@@ -15,6 +16,9 @@ const VERSION: u32 = 1;
 /// The site settings that `init` was given while the site was not running, by key.
 pub const PENDING_FILE: &str = "pending-settings.json";
 
+/// Exists on a host that has learned of its retirement, and holds the reason.
+pub const RETIRED_FILE: &str = "retired";
+
 #[derive(Clone, Deserialize, Serialize)]
 #[expect(missing_debug_implementations, reason = "it holds keys")]
 #[non_exhaustive]
@@ -26,6 +30,18 @@ pub struct Record {
     /// The id and value of rotations that this host has generated, until they are applied.
     #[serde(default)]
     pub drafts: BTreeMap<Credential, (String, String)>,
+    #[serde(default)]
+    pub retirements: Retirements,
+}
+
+/// The part of the site that a host needs before it has a quorum, to stop retired hosts.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct Retirements {
+    /// The id of the site's latest restore or recovery; empty if there was none.
+    pub restoration: String,
+    /// The retired hosts, without those whose address a later host has taken.
+    pub hosts: BTreeMap<u64, IpAddr>,
 }
 
 /// A rotation as far as this host has applied it, with the value that other hosts may fetch.
@@ -38,8 +54,14 @@ pub struct Applied {
 }
 
 impl Record {
-    pub const fn new(rotations: BTreeMap<Credential, Applied>) -> Self {
-        Self { version: VERSION, is_upgraded: false, rotations, drafts: BTreeMap::new() }
+    pub fn new(rotations: BTreeMap<Credential, Applied>) -> Self {
+        Self {
+            version: VERSION,
+            is_upgraded: false,
+            rotations,
+            drafts: BTreeMap::new(),
+            retirements: Retirements::default(),
+        }
     }
 
     pub fn read(dirs: &HostDirs) -> Result<Self, Error> {

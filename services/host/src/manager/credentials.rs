@@ -55,9 +55,7 @@ pub(super) fn generate(
         Credential::Authority => {
             let authority = Authority::for_site()?;
             // By these comments, a restore tells whether a key is older than its backup.
-            let old = dirs.read("ca-key.pem")?.unwrap_or_default();
-            let earlier: String =
-                old.split_inclusive('\n').filter(|it| it.starts_with('#')).collect();
+            let earlier = plan::retirement::inherited_comments(&Secrets::read(&dirs.etc())?.ca_key);
             let key = format!("{earlier}# Rotation {id}\n{}", authority.key_pem());
             to_json(&(authority.certificate_pem(), key))
         }

@@ -90,9 +90,11 @@ impl Manager {
             let outcome = async { self.execute(action?).await }.await;
             result = result.and(outcome);
         }
-        self.report("files", result);
         self.report_keys(&files);
-        let record = self.record.lock().await;
+        let mut record = self.record.lock().await;
+        record.retirements = plan::retirement::of(&view);
+        let recorded = record.write(&self.dirs);
+        self.report("files", result.and(recorded));
         let rotations = record.rotations.values().map(|it| it.rotation.to_string()).collect();
         self.status.send_modify(|status| status.rotations = rotations);
     }
@@ -104,6 +106,7 @@ pub(super) fn parse_view(own: &Membership, message: &v1::SiteView) -> Result<Vie
     Ok(View {
         own: own.among(&message.members).in_cluster(message.cluster_id.parse().ok()),
         site: record::from_json(&String::from_utf8_lossy(&message.site), "the site")?,
+        restoration: message.restoration.clone(),
         history: history.chars().take(8).collect(),
     })
 }

@@ -9,6 +9,7 @@ mod daemon;
 mod follow;
 mod local;
 mod nats;
+mod notices;
 mod retirement;
 mod server;
 mod services;
@@ -19,7 +20,7 @@ use std::time::Duration;
 use bessemer_client::Client;
 use bessemer_proto::v1;
 use bessemer_runtime::telemetry;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, SetOnce, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -29,8 +30,8 @@ use self::services::Services;
 pub use self::services::{NATS, NETWORK_BOOT, check_network_boot};
 use crate::certificates::{self, Renew};
 use crate::checks::Checks;
-use crate::files::record::Record;
-use crate::files::{HostDirs, Membership, Service, Snapshot};
+use crate::files::record::{RETIRED_FILE, Record};
+use crate::files::{Access, HostDirs, Membership, Service, Snapshot};
 use crate::plan::View;
 use crate::{Error, systemd};
 
@@ -59,6 +60,8 @@ struct Manager {
     view: watch::Sender<Option<View>>,
     status: watch::Sender<v1::HostStatus>,
     guard: bessemer_access::Guard,
+    /// The reason, once the host has learned of its retirement.
+    retired: SetOnce<String>,
 }
 
 /// Runs the manager as a process of its own, until a signal comes or the host is retired.
@@ -71,7 +74,7 @@ pub async fn run_process(dirs: HostDirs, checks: Box<dyn Checks>) -> Result<(), 
     run(dirs, checks, mode, stop).await
 }
 
-/// Runs until it is stopped, or the host is retired.
+/// Runs until `stop` is cancelled. A retirement cancels it too.
 pub async fn run(
     dirs: HostDirs,
     checks: Box<dyn Checks>,
@@ -89,19 +92,27 @@ pub async fn run(
     tasks.spawn(local::maintain_keys(Arc::clone(&manager)));
     tasks.spawn(local::check_configs(Arc::clone(&manager)));
     tasks.spawn(backups::run(Arc::clone(&manager)));
-    tokio::select! {
+    tasks.spawn(notices::run(Arc::clone(&manager)));
+    tasks.spawn(retirement::ask_members(Arc::clone(&manager)));
+    let reason = tokio::select! {
+        biased;
+        reason = manager.retired.wait() => reason,
         () = stop.cancelled() => return Ok(()),
         Some(ended) = tasks.join_next() => return ended.expect("a task of the manager has panicked"),
-        () = Box::pin(services.run(&manager)) => {}
-        () = Box::pin(retirement::until_refused(&manager)) => {}
-    }
-    tracing::warn!("this host has been retired; stopping its services");
-    services.stop()?;
+        () = Box::pin(services.run(&manager)) => return Ok(()),
+    };
+    tracing::warn!(reason, "this host has been retired; stopping its services");
+    tasks.abort_all();
+    // No step depends on the one before it, because the disk may be full.
+    let mut results = vec![manager.dirs.update(RETIRED_FILE, reason, Access::Public).map(drop)];
+    stop.cancel();
     if uses_systemd {
-        systemd::systemctl(&[&["disable", "--now"], &systemd::SERVICES[..]].concat())?;
-        systemd::systemctl(&["disable", systemd::MANAGER])?;
+        for verb in [&["stop"][..], &["disable", systemd::MANAGER]] {
+            results.push(systemd::systemctl(&[verb, &systemd::SERVICES].concat()).map(drop));
+        }
     }
-    Ok(())
+    results.push(services.stop());
+    results.into_iter().collect()
 }
 
 impl Manager {
@@ -116,6 +127,7 @@ impl Manager {
             view: watch::Sender::default(),
             status: watch::Sender::default(),
             guard: bessemer_access::Guard::holding(None, None),
+            retired: SetOnce::new_with(dirs.read(RETIRED_FILE)?),
             dirs,
             checks,
         })
@@ -139,15 +151,13 @@ impl Manager {
         self.dirs.snapshot()
     }
 
-    /// Records the result of a task, and logs an error when it is new.
+    /// Records the result of a task, for `doctor`.
     fn report(&self, task: &str, result: Result<(), Error>) {
         self.status.send_modify(|status| {
-            let previous = status.errors.remove(task);
+            status.errors.remove(task);
             let Err(error) = result else { return };
             let error = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
-            if previous.as_ref() != Some(&error) {
-                tracing::warn!(task, error, "a task of the host manager fails");
-            }
+            tracing::warn!(task, error, "a task of the host manager fails");
             status.errors.insert(task.to_owned(), error);
         });
     }

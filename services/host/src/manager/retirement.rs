@@ -1,6 +1,7 @@
-//! Finds out that this host has been retired.
+//! Asks whether this host is retired, in case no notice reaches it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_access::Role;
@@ -10,6 +11,7 @@ use futures::future::join_all;
 use tokio::time::sleep;
 
 use super::Manager;
+use crate::Error;
 use crate::plan::certificates;
 
 const ASK_INTERVAL: Duration = Duration::from_secs(3);
@@ -21,7 +23,7 @@ pub fn is_retired(error: &bessemer_client::Error) -> bool {
 
 /// Asks every member, and not just one: after a recovery, two lost hosts that return would still
 /// form a quorum of their own.
-pub(super) async fn until_refused(manager: &Manager) {
+pub(super) async fn ask_members(manager: Arc<Manager>) -> Result<(), Error> {
     let mut clients = BTreeMap::new();
     let mut own = manager.own();
     loop {
@@ -39,7 +41,7 @@ pub(super) async fn until_refused(manager: &Manager) {
             && let Ok(Some(admin)) = certificates::current(&manager.dirs.snapshot(), Role::Admin)
             && admin.uris.contains(&Host::uri(own.id))
         {
-            return;
+            manager.retired.set("the site refuses its certificates".to_owned()).ok();
         }
         // The file may be older than the last join.
         let lists = responses.iter().flatten().filter(|it| !it.members.is_empty());

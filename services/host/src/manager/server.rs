@@ -23,6 +23,7 @@ use crate::files::record::to_json;
 use crate::files::secrets::Secrets;
 use crate::files::url;
 use crate::plan::View;
+use crate::plan::retirement::{self, Notice, Refusal};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -69,6 +70,28 @@ impl HostService for Manager {
         _request: Request<v1::GetClockRequest>,
     ) -> Result<Response<v1::Clock>, Status> {
         Ok(Response::new(message!(v1::Clock { time: Some(SystemTime::now().into()) })))
+    }
+
+    async fn deliver_retirement(
+        &self,
+        request: Request<v1::DeliverRetirementRequest>,
+    ) -> Result<Response<v1::DeliverRetirementResponse>, Status> {
+        let v1::DeliverRetirementRequest { notice, proofs, .. } = request.into_inner();
+        let known = self.record.lock().await.retirements.clone();
+        let ca_key = Secrets::read(&self.dirs.etc()).map(|it| it.ca_key).unwrap_or_default();
+        let mut response = v1::DeliverRetirementResponse::default();
+        match retirement::judge(&self.own(), &known, &ca_key, &notice, &proofs) {
+            Ok(Notice { sender_id, sender_address, .. }) => {
+                self.retired
+                    .set(format!("its site continues on host {sender_id} at {sender_address}"))
+                    .ok();
+            }
+            Err(refusal @ Refusal::OtherHost) => {
+                return Err(Status::not_found(refusal.to_string()));
+            }
+            Err(refusal) => response.refusal = refusal.to_string(),
+        }
+        Ok(Response::new(response))
     }
 
     async fn check_change(

@@ -6,6 +6,7 @@ pub(crate) mod certificates;
 pub mod dnsmasq;
 pub mod edit;
 pub mod nats;
+pub(crate) mod retirement;
 pub mod rotation;
 pub mod templates;
 #[cfg(test)]
@@ -29,6 +30,8 @@ pub(crate) struct View {
     pub(crate) site: Site,
     /// Differs between clusters, and after each restore.
     pub(crate) history: String,
+    /// The id of the latest restore or recovery; empty if there was none.
+    pub(crate) restoration: String,
 }
 
 /// A change of the host's files. Each is idempotent.

@@ -78,7 +78,7 @@ impl Server {
     /// `None` if the host has no slot. JetStream knows its peers by name, so a replacement that is
     /// named after the same slot takes over the lost server's replicas.
     fn of(dirs: &HostDirs, view: &View, files: &Snapshot) -> Result<Option<Self>, Error> {
-        let View { site, own, history } = view;
+        let View { site, own, history, .. } = view;
         let servers: Vec<_> = site.servers(Service::Nats).collect();
         let Some(slot) = servers.iter().position(|(id, _)| *id == own.id) else { return Ok(None) };
         let store =

@@ -22,7 +22,7 @@ pub(super) fn view(hosts: u8, slots: &[u64], settings: &[(&str, &str)]) -> View 
     }
     let mut site: Site = serde_json::from_value(site).unwrap();
     site.set(settings.iter().map(|it| (it.0.to_owned(), Some(it.1.to_owned()))).collect());
-    View { own, site, history: "h".to_owned() }
+    View { own, site, history: "h".to_owned(), restoration: String::new() }
 }
 
 pub(super) fn with_authority(authority: &Authority) -> Snapshot {

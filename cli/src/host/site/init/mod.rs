@@ -245,6 +245,7 @@ impl Init {
     }
 
     async fn repeat(&self, own: &Membership) -> Result<Setup, Failure> {
+        self.dirs.check_not_retired()?;
         let secrets = Secrets::read(&self.dirs.etc())?;
         if let Some(argument) = &self.join {
             join::Ticket::read(argument)?.check_same_site(&secrets)?;
@@ -288,6 +289,7 @@ impl Init {
                 dirs.update(rotation::NATS_LOGIN, &login.value, Access::Services)?;
             }
             record.write(dirs)?;
+            dirs.remove(record::RETIRED_FILE)?;
         }
         let merge = Merge::Init { sets_ramdisk: self.ramdisk_dir.is_some() };
         let mut changed = Vec::new();

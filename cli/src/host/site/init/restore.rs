@@ -8,7 +8,7 @@ use bessemer_api::MemberId;
 use bessemer_api::backup::{self, Restored, SoleMember};
 use bessemer_domain::State;
 use bessemer_domain::model::site::{Credential, Host, HostState, Phase, Site, SiteCommand, ports};
-use bessemer_host::files::record::Record;
+use bessemer_host::files::record::{RETIRED_FILE, Record};
 use bessemer_host::files::secrets::{Secrets, key_lines};
 use bessemer_host::files::{HostDirs, Membership, hosts_among};
 use bessemer_host::systemd;
@@ -169,7 +169,7 @@ impl Init {
         let data = configs::member(&self.dirs)?.0.data_dir;
         let (restored, _) =
             Box::pin(recover::recover(&data, ACTOR, keep_only(own, &own.others))).await?;
-        print_result(&restored)?;
+        finish(&self.dirs, &restored, own.others.clone())?;
         Ok(Setup { own: own.among(&[]), secrets, record: None })
     }
 }
@@ -181,7 +181,7 @@ impl Restoration {
         let data = configs::member(dirs)?.0.data_dir;
         let restored =
             backup::restore_with(&self.backup, &data, member, ACTOR, keep_only(own, &self.lost));
-        print_result(&restored.map_err(|error| refusal(&error))?)
+        finish(dirs, &restored.map_err(|error| refusal(&error))?, self.lost)
     }
 }
 
@@ -223,7 +223,17 @@ fn stop_services(dirs: &HostDirs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn print_result(restored: &Restored) -> Result<(), Failure> {
+/// Lets the manager stop the lost hosts from its first moment, and prints the result.
+fn finish(
+    dirs: &HostDirs,
+    restored: &Restored,
+    lost: BTreeMap<u64, IpAddr>,
+) -> Result<(), Failure> {
+    let mut record = Record::read(dirs)?;
+    record.retirements.restoration = restored.restoration.to_string();
+    record.retirements.hosts.extend(lost);
+    record.write(dirs)?;
+    dirs.remove(RETIRED_FILE)?;
     let backup = &restored.backup;
     print(&format!(
         "Cluster {} continues from revision {} of {}. Its other hosts are retired.\n\
