@@ -103,6 +103,9 @@ impl FeatureLevel {
     /// From this level, the ledger's time can be set back to that of the clocks.
     pub const CORRECTS_CLOCK: Self = Self(7);
 
+    /// From this level, the stream can be trimmed, backups compressed and flapping BMCs damped.
+    pub const BOUNDS_STORAGE: Self = Self(7);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

@@ -57,6 +57,8 @@ pub struct Definition {
 #[derive(Debug, Clone, Copy)]
 enum Kind {
     Boolean,
+    Bucket,
+    Region,
     Number(u32, u32),
     DeployInterface,
     DeployInterfaces,
@@ -176,6 +178,8 @@ settings! {
     TRANSFER_TIMEOUT<u64>: "agent.transfer_timeout_seconds" = "600", Kind::Number(1, 86_400);
     /// Whether serial consoles are recorded while an agent or installer runs.
     RECORD_CONSOLES<bool>: "record_consoles" = "false", Kind::Boolean;
+    /// Whether a flapping BMC's reading is recorded only once it is stable.
+    DAMP_FLAPPING<bool>: "damp_flapping_bmcs" = "false", Kind::Boolean;
     /// The hardware type of nodes that are created for unknown machines.
     DISCOVERY_DRIVER<String>: "discovery_driver" = OFF, Kind::Driver;
     /// Published events are deleted after this many days.
@@ -198,6 +202,8 @@ settings! {
     NATS_URL<String>: "nats.url" = "hosts", Kind::NatsUrls;
     /// The number of replicas with which the stream is created on external servers.
     NATS_REPLICAS<usize>: "nats.replicas" = "1", Kind::Number(1, 5);
+    /// The size limit of the stream on the hosts' servers, which then also follows the retention.
+    NATS_LIMIT<u64>: "nats.limit_mib" = OFF, Kind::Number(1, 1 << 24);
     /// The OpenTelemetry collector that receives traces.
     OTLP_ENDPOINT<String>: "telemetry.otlp_endpoint" = OFF, Kind::Url;
     /// The DHCP addresses as FIRST,LAST, or `proxy` beside another DHCP server.
@@ -244,11 +250,30 @@ settings! {
     BACKUP_INTERVAL<u64>: "backup.interval_minutes" = "720", Kind::Number(0, 525_600);
     /// The number of backups that each host keeps.
     BACKUP_KEEP<usize>: "backup.keep" = "5", Kind::Number(1, 10_000);
+    /// Whether scheduled backups are compressed.
+    BACKUP_COMPRESS<bool>: "backup.compress" = "false", Kind::Boolean;
+    /// The S3 location to which each host copies its backups, as https://HOST/BUCKET/PREFIX.
+    BACKUP_S3_URL<String>: "backup.s3_url" = OFF, Kind::Bucket;
+    /// The region of that bucket.
+    BACKUP_S3_REGION<String>: "backup.s3_region" = "us-east-1", Kind::Region;
 }
 
-/// The settings that conductors below feature level 7 would ignore.
-pub const NEEDING_LEVEL_7: [&str; 3] =
-    [BOOT_SECONDS.name, TRANSFER_TIMEOUT.name, RECORD_CONSOLES.name];
+/// The settings that conductors or host managers below feature level 7 would ignore.
+pub const NEEDING_LEVEL_7: [&str; 8] = [
+    BOOT_SECONDS.name,
+    TRANSFER_TIMEOUT.name,
+    RECORD_CONSOLES.name,
+    DAMP_FLAPPING.name,
+    NATS_LIMIT.name,
+    BACKUP_COMPRESS.name,
+    BACKUP_S3_URL.name,
+    BACKUP_S3_REGION.name,
+];
+
+/// The settings that bound a host's storage. A new site gets them, and `doctor` recommends them to
+/// an older one.
+pub const FOR_NEW_SITES: [(&str, &str); 3] =
+    [(BACKUP_COMPRESS.name, "true"), (NATS_LIMIT.name, "1024"), (DAMP_FLAPPING.name, "true")];
 
 /// The key of a network's VLAN. The tenant's network has none.
 pub(crate) const fn vlan_key(network: Network) -> Option<Key<Switchport>> {
@@ -285,6 +310,8 @@ impl Definition {
         let (is_valid, expected) = match self.kind {
             Kind::Network(kind) => (kind.accepts(&value), kind.expected().into()),
             Kind::Grants(kind) => (items.iter().all(|it| kind.accepts(it)), kind.expected().into()),
+            Kind::Bucket => (is_bucket(&value), "a URL such as https://HOST/BUCKET/PREFIX".into()),
+            Kind::Region => (NetworkKind::Name.accepts(&value), "a name such as eu-west-1".into()),
             Kind::Boolean => (value.parse::<bool>().is_ok(), "true or false".into()),
             Kind::Number(min, max) => (
                 value.parse().is_ok_and(|number| (min..=max).contains(&number)),
@@ -395,6 +422,14 @@ impl Site {
         self.settings.get(key).filter(|it| it.source == Source::Command).map(|it| it.value.as_str())
     }
 
+    /// Those of [`FOR_NEW_SITES`] that would apply, and on which no operator has decided.
+    pub fn recommended_settings(&self) -> impl Iterator<Item = (&str, &str)> {
+        let is_external = self.value(NATS_URL.name).contains("://");
+        FOR_NEW_SITES.into_iter().filter(move |(key, _)| {
+            self.commanded(key).is_none() && !(is_external && *key == NATS_LIMIT.name)
+        })
+    }
+
     /// Sets settings as a command does, or with `None` resets them.
     pub fn set(&mut self, values: BTreeMap<String, Option<String>>) {
         for (key, value) in values {
@@ -449,6 +484,10 @@ impl Site {
             }
         }
     }
+}
+
+fn is_bucket(url: &str) -> bool {
+    NetworkKind::Url.accepts(url) && url.split('/').nth(3).is_some_and(|it| !it.is_empty())
 }
 
 fn is_runbook(text: &str) -> bool {

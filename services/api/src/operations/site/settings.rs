@@ -16,7 +16,7 @@ use crate::operations::caller::Requester;
 use crate::upstream::hosts;
 
 /// The prefixes of the settings that only host managers carry out.
-const OF_HOSTS: [&str; 2] = ["network_boot.", "backup."];
+const OF_HOSTS: [&str; 3] = ["network_boot.", "backup.", settings::NATS_LIMIT.name];
 
 impl Api {
     /// The value of a setting for this member; `None` if it is off.
@@ -121,6 +121,11 @@ impl Api {
                 && !site.value(settings::NATS_URL.name).contains("://")
             {
                 return Err(Invalid::new(key, value, "needs external servers in nats.url"));
+            } else if key == settings::NATS_LIMIT.name
+                && site.setting(settings::NATS_LIMIT).is_some()
+                && site.value(settings::NATS_URL.name).contains("://")
+            {
+                return Err(Invalid::new(key, value, "applies only to the hosts' own servers"));
             } else if key == settings::IMAGE_CACHES.name {
                 for url in value.split_terminator(',') {
                     self.transport.endpoint(url).map_err(|it| Invalid::new(key, url, it.reason))?;
