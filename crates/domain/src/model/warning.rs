@@ -28,4 +28,6 @@ pub enum Topic {
     Boot,
     /// The owner's project has chosen the deploy ramdisk.
     Ramdisk,
+    /// The BMC's power state, or whether it responds, keeps changing.
+    Flapping,
 }

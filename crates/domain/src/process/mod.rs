@@ -2,6 +2,7 @@
 
 pub mod admission;
 pub mod clocks;
+pub mod flapping;
 pub mod lease;
 pub mod outbox;
 pub mod power_sync;

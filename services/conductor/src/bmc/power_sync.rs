@@ -1,13 +1,18 @@
 //! Keeping the recorded power of this conductor's nodes true. Whom to look at and what is worth a report is
 //! [`bessemer_domain::process::power_sync`]'s; here are the pace and the questions.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::machine::rules::power::is_power_change;
+use bessemer_domain::model::Topic;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{Node, PowerState};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::site::settings::DAMP_FLAPPING;
+use bessemer_domain::process::flapping::Flaps;
 use bessemer_domain::process::power_sync::PowerSyncSchedule;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -31,6 +36,7 @@ struct Watch {
     rejected_logins: Arc<RejectedLogins>,
     metrics: Metrics,
     rounds: Mutex<PowerSyncSchedule>,
+    flaps: Mutex<HashMap<NodeId, Flaps>>,
     force: bool,
 }
 
@@ -48,7 +54,8 @@ pub(crate) async fn run(
     let interval = Duration::from_secs(interval_seconds.into());
     let passed_max = (recovery_seconds / interval_seconds).saturating_sub(1);
     let rounds = Mutex::new(PowerSyncSchedule::new(tries.get(), passed_max));
-    let watch = Arc::new(Watch { gate, rejected_logins, metrics, rounds, force });
+    let watch =
+        Arc::new(Watch { gate, rejected_logins, metrics, rounds, flaps: Mutex::default(), force });
     let mut looks = JoinSet::new();
     let mut begin = Instant::now();
     loop {
@@ -75,12 +82,18 @@ impl Watch {
         self.rounds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn flaps(&self) -> MutexGuard<'_, HashMap<NodeId, Flaps>> {
+        self.flaps.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The nodes of the next round. Waits for the lease: without it they are another conductor's, or nobody's.
     async fn begin(&self) -> Vec<NodeId> {
         let mut lease = self.gate.cluster.lease.clone();
         // The sender lives as long as the conductor.
         lease.wait_for(|lease| lease.is_held(std::time::Instant::now())).await.ok();
-        self.rounds().begin(&self.gate.cluster.replica.state(), &self.gate.cluster.own.id)
+        let state = self.gate.cluster.replica.state();
+        self.flaps().retain(|id, _| state.node(*id).is_some());
+        self.rounds().begin(&state, &self.gate.cluster.own.id)
     }
 
     fn note_lag(&self, lag: Duration, nodes: usize) {
@@ -114,10 +127,38 @@ impl Watch {
         if let Err(error) = &seen {
             tracing::info!(node.id = %id, error, "cannot read the power state");
         }
-        let is_power_change = self.rounds().note(&node, &seen);
-        if !is_power_change {
-            return;
+        let differs = self.rounds().note(&node, &seen);
+        let damps = cluster.replica.look(|it| it.site().setting(DAMP_FLAPPING)) == Some(true);
+        if self.flaps().entry(id).or_default().note(differs, damps) {
+            self.record(&node, seen).await;
         }
+        self.report_flapping(&node, damps).await;
+    }
+
+    async fn report_flapping(&self, node: &Node, damps: bool) {
+        let effect = if damps {
+            "a reading is recorded only once it is stable"
+        } else {
+            "each change is an event unless damp_flapping_bmcs is set"
+        };
+        let warning = self.flaps().get(&node.id).filter(|it| it.is_flapping).map(|_| {
+            format!(
+                "the BMC is flapping: its power state, or whether it responds, keeps changing, and \
+                 {effect}; check the machine's power supply and the BMC's network"
+            )
+        });
+        let cluster = &self.gate.cluster;
+        if cluster.replica.look(|it| it.warnings(node.id).get(&Topic::Flapping) != warning.as_ref())
+        {
+            let observation = Observation::Warning(Topic::Flapping, warning);
+            // The next poll retries.
+            cluster.observe(node.id, Epoch(node.epoch()), observation).await.ok();
+        }
+    }
+
+    async fn record(&self, node: &Node, seen: Result<PowerState, String>) {
+        let cluster = &self.gate.cluster;
+        let id = node.id;
         let Identity { id: conductor, incarnation } = &*cluster.own;
         let body = CommandBody::SyncPower {
             node: id,
