@@ -20,6 +20,7 @@ FORMATS = [
     ("`checkpoint` file", "what rebuilds a lost event index", "crates/ledger/src/store/checkpoint.rs", ["V1"]),
     ("Feature level", "the commands and events in use", "crates/domain/src/model/feature.rs", ["SUPPORTED"]),
     ("Backup", "the event history and the state", "crates/ledger/src/backup/mod.rs", ["FORMAT", "VERSION"]),
+    ("Compressed backup", "a header, and a backup in zstd", "crates/ledger/src/backup/mod.rs", ["COMPRESSED_VERSION"]),
     ("Pack manifest", "the chunks of a prepared image", "crates/image/src/pack/manifest.rs", ["MAGIC", "VERSION"]),
     (
         "Image cache entry",

@@ -7,6 +7,9 @@
 //!    space, its record as it is stored;
 //! 3. the state at the last event, JSON;
 //! 4. `{"sha256":"…"}`: the digest of all lines before this one, their ends included.
+//!
+//! A compressed backup, which the host manager writes, has a copy of the header with `version` 2 as
+//! its first line. The rest of the file is a whole backup of version 1 in a zstd frame.
 
 mod read;
 mod restore;
@@ -28,6 +31,7 @@ const FORMAT: &str = "bessemer-backup";
 
 /// Version of the form above.
 const VERSION: u32 = 1;
+const COMPRESSED_VERSION: u32 = 2;
 
 /// What a backup says of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use bessemer_domain::{ChainVerifier, Revision, State, Tip};
 use sha2::{Digest, Sha256};
 
-use super::{FORMAT, Header, Trailer, VERSION, parse_hash};
+use super::{COMPRESSED_VERSION, FORMAT, Header, Trailer, VERSION, parse_hash};
 use crate::store::StoredEvent;
 
 /// Read at a time.
@@ -103,9 +103,7 @@ pub(super) fn read<E: From<DamagedBackup>>(
     mut take: impl FnMut(Vec<StoredEvent>) -> Result<(), E>,
 ) -> Result<(Header, State), E> {
     let damaged = |damage| DamagedBackup { path: path.to_owned(), damage };
-    let file = File::open(path).map_err(|error| damaged(error.into()))?;
-    let mut lines = Lines::new(BufReader::with_capacity(BUFFER_BYTES, file));
-    let header = lines.header().map_err(damaged)?;
+    let (header, mut lines) = open(path).map_err(damaged)?;
     let mut chain = ChainVerifier::after(header.after.unwrap_or_default());
     while chain.tip().revision < header.revision {
         let mut events = Vec::new();
@@ -123,6 +121,21 @@ pub(super) fn read<E: From<DamagedBackup>>(
     let state = lines.state(tip).map_err(damaged)?;
     lines.end().map_err(damaged)?;
     Ok((header, state))
+}
+
+/// The header, and the decompressed lines after it.
+fn open(path: &Path) -> Result<(Header, Lines<impl BufRead + use<>>), Damage> {
+    let lines_of = |from: Box<dyn Read>| Lines::new(BufReader::with_capacity(BUFFER_BYTES, from));
+    let mut lines = lines_of(Box::new(File::open(path)?));
+    let mut header = lines.header()?;
+    if header.version == COMPRESSED_VERSION {
+        lines = lines_of(Box::new(zstd::Decoder::with_buffer(lines.from)?));
+        header.version = VERSION;
+        if lines.header()? != header {
+            return Err(Damage::Header { reason: "it differs from the compressed one".to_owned() });
+        }
+    }
+    Ok((header, lines))
 }
 
 /// The lines of a backup, digested as they are read.
@@ -177,10 +190,10 @@ impl<R: BufRead> Lines<R> {
         if header.format != FORMAT {
             return Err(refuse(format!("its format is `{}`, not `{FORMAT}`", header.format)));
         }
-        if header.version != VERSION {
+        if ![VERSION, COMPRESSED_VERSION].contains(&header.version) {
             let version = header.version;
             return Err(refuse(format!(
-                "version {version} is unknown, {VERSION} is known; use the version of Bessemer that wrote it"
+                "version {version} is unknown, {COMPRESSED_VERSION} is the newest known; use the version of Bessemer that wrote it"
             )));
         }
         Ok(header)
