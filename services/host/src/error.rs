@@ -40,6 +40,12 @@ pub enum Error {
         "{0}. It may control the same machines: switch it off, or stop and disable its services"
     )]
     RetiredHostAnswers(String),
+    #[error("cannot copy the backup to {url}: {reason}")]
+    Upload { url: String, reason: String },
+    #[error("cannot keep the stream within nats.limit_mib: {0}")]
+    Trim(async_nats::Error),
+    #[error("the stream is full, and new events wait in the ledger: {0}")]
+    StreamFull(String),
     #[error(transparent)]
     Tls(#[from] InvalidTls),
     #[error(transparent)]

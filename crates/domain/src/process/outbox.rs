@@ -16,6 +16,17 @@ pub const STREAM: &str = "BESSEMER_EVENTS";
 /// The header with an event's sequence number within its subject.
 pub const SEQUENCE_HEADER: &str = "Bessemer-Sequence";
 
+/// The stream with the sequence number of each subject's last trimmed event. Without it, a subject
+/// that has no message left would be published again from its first event.
+pub const CURSOR_STREAM: &str = "BESSEMER_CURSORS";
+
+/// Precedes an event's subject in [`CURSOR_STREAM`].
+pub const CURSOR_PREFIX: &str = "cursors.";
+
+/// The site's stream has a `max_bytes` this far above its limit, at which publishers pause. A server
+/// that reaches `max_bytes` can drop the oldest message, even with the policy `discard: new`.
+pub const LIMIT_MARGIN_BYTES: i64 = 64 << 20;
+
 /// The maximum number of events buffered while the stream is slow or unavailable: about 20 MB.
 /// Beyond it only the subjects are recorded, and the events are read back from the ledger.
 const EVENTS_MAX: usize = 20_000;

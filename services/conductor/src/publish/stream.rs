@@ -1,14 +1,18 @@
 //! The JetStream stream that holds the events.
 
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use async_nats::jetstream::context::PublishErrorKind;
-use async_nats::jetstream::message::PublishMessage;
+use async_nats::jetstream::message::{PublishMessage, StreamMessage};
 use async_nats::jetstream::publish::PublishAck;
-use async_nats::jetstream::stream::{Config, LastRawMessageErrorKind, Stream};
+use async_nats::jetstream::stream::{Config, DiscardPolicy, LastRawMessageErrorKind, Stream};
 use async_nats::jetstream::{self, Context as JetStream, ErrorCode};
 use bessemer_domain::model::ids::ClusterId;
-use bessemer_domain::process::outbox::{Acknowledgement, Cursor, SEQUENCE_HEADER, STREAM};
+use bessemer_domain::process::outbox::{
+    Acknowledgement, CURSOR_PREFIX, CURSOR_STREAM, Cursor, LIMIT_MARGIN_BYTES, SEQUENCE_HEADER,
+    STREAM,
+};
 use bessemer_domain::{SealedEvent, Subject, Timestamp};
 use bessemer_proto::v1::Event;
 use bessemer_wire::time;
@@ -43,6 +47,9 @@ const PING_EVERY: Duration = Duration::from_secs(2);
 /// The audit then opens a new connection with the current login. Without a limit, a dropped client
 /// would retry its old login for ever.
 const RECONNECTS_MAX: usize = 10;
+
+/// The size of a limited stream is read again after this many bytes of records.
+const ROOM_BYTES_MAX: i64 = 256 << 10;
 
 /// An event as it is published.
 #[derive(Debug, Clone)]
@@ -116,6 +123,9 @@ pub(super) enum PublishError {
         /// Which.
         sequence: u64,
     },
+    /// The host manager has yet to trim it, or a durable consumer prevents that.
+    #[error("the stream has reached nats.limit_mib")]
+    Full,
     /// The member of the API that was asked has not applied them yet.
     #[error("the API does not have the newest events of {subject} yet")]
     LedgerBehind {
@@ -130,6 +140,10 @@ pub(super) struct EventStream {
     client: async_nats::Client,
     jetstream: JetStream,
     stream: Stream,
+    /// Whether it is on the hosts' own servers, where a host manager trims it.
+    is_managed: bool,
+    /// The bytes that may be sent before its size is read again.
+    room_bytes: AtomicI64,
 }
 
 impl EventStream {
@@ -164,7 +178,12 @@ impl EventStream {
             .get_or_create_stream(wanted)
             .await
             .map_err(server("make the event stream"))?;
-        Ok(Self { client, jetstream, stream })
+        let is_managed = super::target::is_of_hosts(config);
+        if is_managed && stream.cached_info().state.last_sequence == 0 {
+            // Any cursors are those of a stream that was deleted.
+            jetstream.delete_stream(CURSOR_STREAM).await.ok();
+        }
+        Ok(Self { client, jetstream, stream, is_managed, room_bytes: 0.into() })
     }
 
     /// Whether the stream is the one that was opened, and none of its messages were removed since but by its own limits.
@@ -190,18 +209,51 @@ impl EventStream {
     pub(super) async fn cursor(&self, subject: &Subject) -> Result<Cursor, PublishError> {
         match self.stream.get_last_raw_message_by_subject(&nats_subject(subject)).await {
             Ok(message) => Ok(Cursor {
-                event_sequence: message
-                    .headers
-                    .get(SEQUENCE_HEADER)
-                    .and_then(|value| value.as_str().parse().ok())
-                    .unwrap_or_default(),
+                event_sequence: sequence_of(&message),
                 stream_sequence: message.sequence,
             }),
             Err(error) if matches!(error.kind(), LastRawMessageErrorKind::NoMessageFound) => {
-                Ok(Cursor::default())
+                Ok(Cursor { event_sequence: self.trimmed_upto(subject).await?, stream_sequence: 0 })
             }
             Err(error) => Err(server("read the newest event of a subject")(error)),
         }
+    }
+
+    /// The sequence number of a subject's last event that the host manager has removed.
+    async fn trimmed_upto(&self, subject: &Subject) -> Result<u64, PublishError> {
+        if !self.is_managed {
+            return Ok(0);
+        }
+        let action = "read the cursor of a subject";
+        let cursors =
+            self.jetstream.get_stream_no_info(CURSOR_STREAM).await.map_err(server(action))?;
+        let subject = format!("{CURSOR_PREFIX}{}", nats_subject(subject));
+        let last = cursors.get_last_raw_message_by_subject(&subject).await;
+        last.map(|it| sequence_of(&it)).or_else(|error| match error.kind() {
+            LastRawMessageErrorKind::NoMessageFound => Ok(0),
+            LastRawMessageErrorKind::JetStream(it)
+                if it.error_code() == ErrorCode::STREAM_NOT_FOUND =>
+            {
+                Ok(0)
+            }
+            _ => Err(server(action)(error)),
+        })
+    }
+
+    /// Fails while the site's stream is at its limit.
+    async fn reserve(&self, message: &Message) -> Result<(), PublishError> {
+        let bytes = message.record.len() as i64;
+        if !self.is_managed || self.room_bytes.fetch_sub(bytes, Ordering::Relaxed) > 0 {
+            return Ok(());
+        }
+        let info = self.stream.get_info().await.map_err(server("read the size of the stream"))?;
+        let limit = info.config.max_bytes - LIMIT_MARGIN_BYTES;
+        let mut room = ROOM_BYTES_MAX;
+        if limit > 0 && info.config.discard == DiscardPolicy::New {
+            room = room.min(limit - info.state.bytes.cast_signed());
+        }
+        self.room_bytes.store(room - bytes, Ordering::Relaxed);
+        if room > 0 { Ok(()) } else { Err(PublishError::Full) }
     }
 
     /// Publishes the event after the cursor. Refused by the server when another one is there already. One that is larger than
@@ -214,6 +266,7 @@ impl EventStream {
         message: &Message,
         cursor: Cursor,
     ) -> Result<Cursor, PublishError> {
+        self.reserve(message).await?;
         let headers = PublishMessage::build()
             .message_id(format!("{cluster_id}-{}", message.revision))
             .expected_last_subject_sequence(cursor.stream_sequence)
@@ -264,6 +317,10 @@ impl EventStream {
     ) -> Result<PublishAck, jetstream::context::PublishError> {
         self.jetstream.send_publish(nats_subject(subject), message).await?.await
     }
+}
+
+fn sequence_of(message: &StreamMessage) -> u64 {
+    message.headers.get(SEQUENCE_HEADER).and_then(|it| it.as_str().parse().ok()).unwrap_or_default()
 }
 
 /// The limit is the server's `max_payload`, or the stream's `max_msg_size`.

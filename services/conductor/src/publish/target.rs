@@ -10,6 +10,14 @@ use bessemer_domain::model::site::{HostState, Service, ports, settings};
 
 use crate::config::NatsConfig;
 
+/// The host manager writes it.
+const PASSWORD_FILE: &str = "nats-publisher-password";
+
+/// Whether these are the hosts' own servers.
+pub(super) fn is_of_hosts(config: &NatsConfig) -> bool {
+    config.password_file.as_ref().is_some_and(|path| path.ends_with(PASSWORD_FILE))
+}
+
 /// The parts of the conductor's configuration that concern NATS.
 pub(crate) struct Local {
     pub(crate) nats: Option<NatsConfig>,
@@ -54,7 +62,7 @@ impl Local {
             replicas: servers().count(),
             ca_file: self.ca_file.clone(),
             username: Some("publisher".to_owned()),
-            password_file: Some(self.site_file("nats-publisher-password")?),
+            password_file: Some(self.site_file(PASSWORD_FILE)?),
             ..NatsConfig::new(urls.join(","))
         })
     }

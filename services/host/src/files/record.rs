@@ -32,6 +32,9 @@ pub struct Record {
     pub drafts: BTreeMap<Credential, (String, String)>,
     #[serde(default)]
     pub retirements: Retirements,
+    /// Whether this host has founded its site, and has yet to give it the settings of a new one.
+    #[serde(default)]
+    pub is_founding: bool,
 }
 
 /// The part of the site that a host needs before it has a quorum, to stop retired hosts.
@@ -61,6 +64,7 @@ impl Record {
             rotations,
             drafts: BTreeMap::new(),
             retirements: Retirements::default(),
+            is_founding: false,
         }
     }
 

@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{INTERVAL, Manager};
 use crate::Error;
+use crate::files::record::from_json;
 use crate::files::{Access, Draft};
 use crate::plan::View;
 use crate::plan::backups::{self, Backup, Cleanup, timestamp};
@@ -24,6 +25,13 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
 const REPORTED_MAX: usize = 5;
 const HEADER_BYTES_MAX: u64 = 1 << 20;
+
+const COMPRESSED_VERSION: u32 = 2;
+const COMPRESSION_LEVEL: i32 = 7;
+
+/// Scripts read the header as a line of text. Python decodes a whole block of this size for that,
+/// and would fail on compressed bytes in it.
+const HEADER_BLOCK_BYTES: usize = 8192;
 
 pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
     let directory = manager.dirs.var().join("backups");
@@ -111,11 +119,13 @@ async fn back_up(
     Ok(())
 }
 
-async fn receive(manager: &Manager, _view: &View, path: &Path) -> Result<Draft, Error> {
+async fn receive(manager: &Manager, view: &View, path: &Path) -> Result<Draft, Error> {
     let failed = Error::file("write", path);
+    let compresses = view.site.setting(settings::BACKUP_COMPRESS) == Some(true);
     let mut slices = manager.client().backup(v1::BackupRequest {}).await?;
     let draft = Draft::create(path.to_owned(), Access::Secret).map_err(&failed)?;
-    let mut out = &draft.file;
+    let mut file = &draft.file;
+    let mut encoder = None;
     loop {
         let next = timeout(SILENCE_TIMEOUT, slices.message()).await;
         let next = next.map_err(|_| Error::Backup("the member has stopped sending".to_owned()))?;
@@ -123,7 +133,27 @@ async fn receive(manager: &Manager, _view: &View, path: &Path) -> Result<Draft, 
         if Space::of(path).map_err(&failed)?.spare_bytes() < next.slice.len() as u64 {
             return Err(failed(ErrorKind::StorageFull.into()));
         }
-        block_in_place(|| out.write_all(&next.slice)).map_err(&failed)?;
+        if compresses && encoder.is_none() {
+            file.write_all(&compressed_header(&next.slice)?).map_err(&failed)?;
+            encoder = Some(zstd::Encoder::new(file, COMPRESSION_LEVEL).map_err(&failed)?);
+        }
+        let written = block_in_place(|| match &mut encoder {
+            Some(encoder) => encoder.write_all(&next.slice),
+            None => file.write_all(&next.slice),
+        });
+        written.map_err(&failed)?;
     }
+    encoder.map(zstd::Encoder::finish).transpose().map_err(failed)?;
     Ok(draft)
+}
+
+/// The first line of a compressed backup, from the start of the plain one.
+fn compressed_header(start: &[u8]) -> Result<Vec<u8>, Error> {
+    let first = start.lines().next().and_then(Result::ok).unwrap_or_default();
+    let mut header: serde_json::Map<_, _> = from_json(&first, "the backup's header")?;
+    header.insert("version".to_owned(), COMPRESSED_VERSION.into());
+    let mut line = serde_json::Value::from(header).to_string().into_bytes();
+    line.resize((line.len() + 1).next_multiple_of(HEADER_BLOCK_BYTES) - 1, b' ');
+    line.push(b'\n');
+    Ok(line)
 }

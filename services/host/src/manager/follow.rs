@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bessemer_domain::model::site::settings;
+use bessemer_domain::model::site::{Site, settings};
 use bessemer_proto::{message, v1};
 use tokio::time::sleep;
 
@@ -67,12 +67,26 @@ impl Manager {
         let sent = Instant::now();
         let response = client.sync_host(request).await?;
         bessemer_runtime::clock::follow(response.time, sent);
-        let view = parse_view(&own, &response)?;
+        let mut view = parse_view(&own, &response)?;
+        if self.record.lock().await.is_founding {
+            self.set_recommended(&mut view.site).await?;
+        }
         if view.own != own {
             let client = self.dirs.client(view.own.addresses(), view.own.cluster_id)?;
             self.members.send_replace((view.own.clone(), client));
         }
         Ok(view)
+    }
+
+    /// Before the first backup and the first start of NATS.
+    async fn set_recommended(&self, site: &mut Site) -> Result<(), Error> {
+        let set =
+            site.recommended_settings().map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let request = message!(v1::UpdateSiteSettingsRequest { set: set.collect() });
+        self.client().update_site_settings(request.clone()).await?;
+        site.set(request.set.into_iter().map(|(key, value)| (key, Some(value))).collect());
+        self.record.lock().await.is_founding = false;
+        Ok(())
     }
 
     async fn apply(&self, view: View) {

@@ -11,8 +11,10 @@ mod local;
 mod nats;
 mod notices;
 mod retirement;
+mod s3;
 mod server;
 mod services;
+mod stream;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,6 +94,8 @@ pub async fn run(
     tasks.spawn(local::maintain_keys(Arc::clone(&manager)));
     tasks.spawn(local::check_configs(Arc::clone(&manager)));
     tasks.spawn(backups::run(Arc::clone(&manager)));
+    tasks.spawn(s3::run(Arc::clone(&manager)));
+    tasks.spawn(stream::run(Arc::clone(&manager)));
     tasks.spawn(notices::run(Arc::clone(&manager)));
     tasks.spawn(retirement::ask_members(Arc::clone(&manager)));
     let reason = tokio::select! {
@@ -149,6 +153,13 @@ impl Manager {
     async fn snapshot(&self) -> Snapshot {
         let _record = self.record.lock().await;
         self.dirs.snapshot()
+    }
+
+    fn warn(&self, task: &str, risk: Option<String>) {
+        self.status.send_modify(|status| {
+            status.warnings.remove(task);
+            status.warnings.extend(risk.map(|risk| (task.to_owned(), risk)));
+        });
     }
 
     /// Records the result of a task, for `doctor`.

@@ -8,6 +8,7 @@ pub mod edit;
 pub mod nats;
 pub(crate) mod retirement;
 pub mod rotation;
+pub(crate) mod stream;
 pub mod templates;
 #[cfg(test)]
 mod tests;

@@ -112,6 +112,11 @@ impl Server {
                 },
             ] },
         });
+        if site.commanded(settings::NATS_LIMIT.name).is_some() {
+            // By default this follows the free space at each start, and a stream with a higher
+            // `max_bytes` would not load.
+            config["jetstream"]["max_file_store"] = (1_u64 << 50).into();
+        }
         if servers.len() > 1 {
             let password = password(files, "route")?;
             let route = |address| {

@@ -236,7 +236,9 @@ impl Init {
                 };
                 secrets.take_files(&etc)?;
                 let own = Membership::alone(1, self.address);
-                return Ok(Setup { own, secrets, record: Some(Record::new(BTreeMap::new())) });
+                let mut record = Record::new(BTreeMap::new());
+                record.is_founding = true;
+                return Ok(Setup { own, secrets, record: Some(record) });
             }
         };
         let setup = Box::pin(ticket.join(self.address)).await?;

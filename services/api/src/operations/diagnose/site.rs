@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use bessemer_domain::State;
 use bessemer_domain::model::site::{HostState, Phase, Site, settings};
+use bessemer_domain::{FeatureLevel, State};
 use bessemer_proto::v1;
 use bessemer_wire::quantity;
 
@@ -29,7 +29,9 @@ impl SeenSite<'_> {
     pub(super) fn findings(&self) -> Vec<Finding> {
         let mut findings = [self.settings(), self.copies(), self.space(), self.events()].concat();
         if !self.hosts.is_empty() {
-            findings.extend([self.hosts(), self.network_boot(), self.backups()].concat());
+            findings.extend(
+                [self.hosts(), self.network_boot(), self.backups(), self.bounds()].concat(),
+            );
         }
         findings
     }
@@ -206,6 +208,9 @@ impl SeenSite<'_> {
                     format!("start bessemer-host, and open port 6384; {retire}"),
                 );
             }
+            for (task, risk) in status.iter().flat_map(|it| &it.warnings) {
+                subject.warn(format!("host {id}, {task}: {risk}"), "");
+            }
             for (task, error) in status.iter().flat_map(|it| &it.errors) {
                 subject.problem(format!("host {id}, {task}: {error}"), "");
             }
@@ -226,6 +231,19 @@ impl SeenSite<'_> {
             );
         }
         subject.or_well(|| format!("{} active", self.hosts.len()))
+    }
+
+    fn bounds(&self) -> Vec<Finding> {
+        let mut subject = Subject("site", Vec::new());
+        let settings = self.site().recommended_settings();
+        let settings: Vec<_> = settings.map(|(key, value)| format!("{key}={value}")).collect();
+        if !settings.is_empty() && self.state.feature_level() >= FeatureLevel::BOUNDS_STORAGE {
+            subject.warn(
+                "the site lacks settings that limit the growth of its hosts' data".to_owned(),
+                format!("bessemer cluster settings {}", settings.join(" ")),
+            );
+        }
+        subject.1
     }
 
     fn network_boot(&self) -> Vec<Finding> {
