@@ -69,6 +69,17 @@ pub(crate) enum HostCommand {
         #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "30m")]
         timeout: Duration,
     },
+    /// Make a host safe to reboot. It gets its nodes back by itself afterwards.
+    PrepareReboot {
+        /// Its id in `host list`.
+        id: u64,
+        /// Give it its nodes back without a reboot.
+        #[arg(long)]
+        cancel: bool,
+        /// Stop waiting after this time; the host gets no new nodes meanwhile.
+        #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "30m")]
+        timeout: Duration,
+    },
     /// Give all hosts new certificates and keys now. They also renew them on their own.
     RenewCertificates,
     /// Replace the certificate authority on all hosts. Clients then need the new ca.pem.
@@ -85,6 +96,10 @@ impl HostCommand {
             Self::JoinToken { valid_for } => join_token(session, valid_for).await,
             Self::Retire { id, force, timeout } => {
                 retire(session, message!(v1::RetireHostRequest { id, force }), timeout).await
+            }
+            Self::PrepareReboot { id, cancel, timeout } => {
+                prepare_reboot(session, message!(v1::PrepareRebootRequest { id, cancel }), timeout)
+                    .await
             }
             Self::RenewCertificates => {
                 rotate(session, Credential::Certificates, "certificates").await.map(drop)
@@ -141,10 +156,7 @@ async fn retire(
     let mut host = client.retire_host(request).await?;
     let mut shown = String::new();
     while host.state != "retired" || !host.message.is_empty() {
-        if !host.message.is_empty() && host.message != shown {
-            shown.clone_from(&host.message);
-            eprintln!("waiting for {}", crate::output::escaped(&shown));
-        }
+        show_wait(&host, &mut shown);
         if started.elapsed() > timeout {
             return Err(Failure::new(
                 Exit::TimedOut,
@@ -174,6 +186,43 @@ async fn retire(
          rotate-authority`, `bessemer secrets rotate --new-key` and `bessemer token revoke admin`."
     );
     Ok(())
+}
+
+async fn prepare_reboot(
+    session: &Session,
+    request: v1::PrepareRebootRequest,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let id = request.id;
+    let started = Instant::now();
+    let cancel = format!("`bessemer host prepare-reboot {id} --cancel` gives it its nodes back");
+    let mut host = session.client.prepare_reboot(request).await?;
+    let mut shown = String::new();
+    while !host.message.is_empty() {
+        show_wait(&host, &mut shown);
+        if started.elapsed() > timeout {
+            return Err(Failure::new(
+                Exit::TimedOut,
+                format!("host {id} is not safe to reboot yet"),
+            )
+            .hint(cancel));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let next = session.client.prepare_reboot(request).await;
+        host = next.map_err(|error| Failure::from(error).after_change().hint(&cancel))?;
+    }
+    if session.format.is_data() {
+        return session.format.data(&json(&host));
+    }
+    let state = if request.cancel { "no longer prepared for a reboot" } else { "safe to reboot" };
+    print(&format!("Host {id} at {} is {state}.\n", host.address))
+}
+
+fn show_wait(host: &v1::Host, shown: &mut String) {
+    if !host.message.is_empty() && host.message != *shown {
+        shown.clone_from(&host.message);
+        eprintln!("waiting for {}", crate::output::escaped(shown));
+    }
 }
 
 pub(super) async fn rotate(

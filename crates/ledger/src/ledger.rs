@@ -160,7 +160,15 @@ impl Ledger {
         if let Some(history) = views.view.look(history_of) {
             seat.belongs_to(&history).map_err(data_dir)?;
         }
-        let dialler = Dialler { transport: config.transport.clone(), history: seat.history() };
+        let moved = crate::network::Moved::default();
+        if options.members_moved {
+            moved.send_replace(config.members.clone());
+        }
+        let dialler = Dialler {
+            transport: config.transport.clone(),
+            history: seat.history(),
+            moved: moved.clone(),
+        };
         let clients = Clients::new(dialler);
         let network =
             Network::new(clients.clone(), config.silence_max(), Arc::clone(&store), tasks.token());
@@ -179,7 +187,7 @@ impl Ledger {
         let check_quorum = crate::check_quorum::run(raft.clone(), config.election_timeout.end);
         tasks.spawn(stopping.clone().run_until_cancelled_owned(check_quorum));
         let route = Route::new(config.member_id, raft, clients, config.silence_max());
-        let changer = Changer::new(route.clone());
+        let changer = Changer::new(route.clone(), moved);
         let (proposer, packer) =
             Proposer::new(route.clone(), views.view.clone(), config.propose_timeout);
         let (reader, confirmer) =
@@ -274,6 +282,12 @@ impl Ledger {
                 unreachable!("only forwarded proposals are refused for want of leadership")
             }
         }
+    }
+
+    /// On the leader, writes the addresses of [`Options::members_moved`] to the log. Returns whether
+    /// the log has them.
+    pub async fn record_move(&self) -> bool {
+        self.changer.record_move().boxed().await
     }
 
     /// The cluster's identity is the first event of its history; everything else waits for it.

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tonic::{Request, Status};
 
 use crate::change::Group;
-use crate::network::{Client, to_message};
+use crate::network::{Client, Moved, to_message};
 use crate::raft::{RaftMetrics, TypeConfig};
 use crate::route::{Failure, Leader, Route, judge};
 use crate::{Change, ChangeError, Changed, MemberAddress, MemberId};
@@ -57,6 +57,7 @@ pub(crate) enum Unchanged {
 #[derive(Clone)]
 pub(crate) struct Changer {
     route: Route,
+    moved: Moved,
 }
 
 /// What a leader knows of its group at a moment.
@@ -68,8 +69,29 @@ struct Observed {
 }
 
 impl Changer {
-    pub(crate) fn new(route: Route) -> Self {
-        Self { route }
+    pub(crate) fn new(route: Route, moved: Moved) -> Self {
+        Self { route, moved }
+    }
+
+    pub(crate) async fn record_move(&self) -> bool {
+        let moved = self.moved.borrow().clone();
+        let committed = self.metrics().committed_membership_config;
+        if committed.nodes().all(|(id, at)| moved.get(id).is_none_or(|it| *it == at.address))
+            && committed.log_id().is_some()
+        {
+            self.moved.send_replace(BTreeMap::new());
+            return true;
+        }
+        if let Ok(Observed { mut group, precondition, .. }) = self.observe(Instant::now()) {
+            for (id, address) in moved {
+                group.addresses.entry(id).and_modify(|it| *it = address);
+            }
+            let deadline = Instant::now() + CHANGE_TIMEOUT;
+            if let Err(error) = self.append(&group, precondition, deadline).await {
+                tracing::warn!(?error, "cannot record the members' new addresses yet");
+            }
+        }
+        false
     }
 
     /// Makes the change, wherever the leader is.

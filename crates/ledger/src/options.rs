@@ -19,12 +19,15 @@ pub struct Options {
     pub level_limit: LevelLimit,
     /// Adjusts the timeouts to the stored state, before Raft starts.
     pub adjust: Adjust,
+    /// The configured addresses replace those in the log, until [`crate::Ledger::record_move`].
+    pub members_moved: bool,
 }
 
 impl Default for Options {
     fn default() -> Self {
         Self {
             cluster_id: None,
+            members_moved: false,
             level_limit: Box::new(|_| FeatureLevel::SUPPORTED),
             adjust: Box::new(|_, _| ()),
         }

@@ -24,6 +24,7 @@ use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 use tower::Layer;
 
+use crate::background::host_metrics::HostMetrics;
 use crate::background::{
     clocks, expiry, health, hosts, images, metrics, retention, return_guard, site,
 };
@@ -328,7 +329,8 @@ async fn assemble(
         http.spawn(rest::serve(Arc::clone(&api), settings, transport.http(listener)));
     }
     if let Some((listener, _)) = metrics {
-        let monitor = metrics::monitor(&api, &commands).with_disk(api.config.data_dir.clone());
+        let mut monitor = metrics::monitor(&api, &commands).with_disk(api.config.data_dir.clone());
+        http.spawn(HostMetrics::register(&mut monitor.registry).update(Arc::clone(&api)));
         http.spawn(monitor::serve(transport.clone(), listener, monitor));
     }
     let refused = CancellationToken::new();
@@ -349,6 +351,7 @@ async fn open_ledger(
     };
     let mut ledger = bessemer_ledger::Options::default();
     ledger.level_limit = Box::new(limit);
+    ledger.members_moved = options.members_moved;
     ledger.cluster_id = options.cluster_id.map(ClusterId::new);
     ledger.adjust =
         Box::new(move |state, config| Timing::of(state.site(), &file_settings).apply(config));
@@ -395,6 +398,7 @@ async fn run(
     tasks.spawn(site::report_files(Arc::clone(&api)));
     tasks.spawn(images::run(Arc::clone(&api)));
     tasks.spawn(hosts::run(Arc::clone(&api)));
+    tasks.spawn(hosts::record_move(Arc::clone(&api)));
     tasks.spawn(health::report(api.ledger.clone(), reporter));
     tasks.spawn(retention::run(Arc::clone(&api)));
     let (stopping, ledger) = (api.stopping.clone(), api.ledger.clone());

@@ -1,7 +1,7 @@
 //! The errors of a host's files and of the manager's tasks.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use bessemer_runtime::telemetry::TelemetryError;
@@ -46,6 +46,11 @@ pub enum Error {
     Trim(async_nats::Error),
     #[error("the stream is full, and new events wait in the ledger: {0}")]
     StreamFull(String),
+    #[error(
+        "the site has host {id} at {recorded}, and `init --move` gave {given} here; run it with the \
+             same addresses on every host"
+    )]
+    MoveUnrecorded { id: u64, recorded: IpAddr, given: IpAddr },
     #[error(transparent)]
     Tls(#[from] InvalidTls),
     #[error(transparent)]

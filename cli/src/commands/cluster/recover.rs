@@ -24,7 +24,7 @@ pub(crate) struct Recover {
 
 impl Recover {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let (restored, file) = recover(&self.data_dir, &session.actor, Vec::new()).await?;
+        let (restored, file) = recover(&self.data_dir, None, &session.actor, Vec::new()).await?;
         if session.format.is_data() {
             return session.format.data(&serde_json::json!({
                 "file": file,
@@ -40,10 +40,11 @@ impl Recover {
 /// Also returns the backup that it has made on the way.
 pub(crate) async fn recover(
     data_dir: &Path,
+    address: Option<String>,
     actor: &str,
     changes: Vec<SiteCommand>,
 ) -> Result<(Restored, PathBuf), Failure> {
-    let survivor = Survivor::open(data_dir).await.map_err(|error| {
+    let mut survivor = Survivor::open(data_dir).await.map_err(|error| {
         Failure::refused(chain(&error))
             .hint("the member must be stopped (end `bessemer serve`), and have its data")
     })?;
@@ -51,6 +52,7 @@ pub(crate) async fn recover(
         survivor.close().await.map_err(|error| Failure::failed(error.to_string()))?;
         return Err(failure);
     }
+    address.into_iter().for_each(|address| survivor.move_to(address));
     let file = data_dir.join(format!("before-recovery-{}.backup", backup::timestamp()));
     let restored = survivor.recover(&file, actor, changes).await;
     Ok((restored.map_err(|error| backup::refusal(&error))?, file))

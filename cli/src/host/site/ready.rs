@@ -39,7 +39,15 @@ pub(super) fn client(dirs: &HostDirs, own: &Membership) -> Result<Client, Failur
 }
 
 /// Makes this host's member a voter.
-pub(super) async fn until_voter(client: &Client, own: &Membership) -> Result<(), Failure> {
+pub(super) async fn until_voter(
+    dirs: &HostDirs,
+    client: &Client,
+    own: &Membership,
+) -> Result<(), Failure> {
+    // It is one, under its old address.
+    if configs::member(dirs)?.1.members_moved {
+        return Ok(());
+    }
     let members = loop {
         match client.list_members(v1::ListMembersRequest {}).await {
             Ok(response) if !response.members.is_empty() => break response.members,

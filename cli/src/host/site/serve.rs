@@ -86,7 +86,7 @@ impl Serve {
         dirs.check_not_retired()?;
         return ended.map_err(failed("serve"))?;
         }
-                    voter = retry(async || ready::until_voter(&client, &own).await) => voter?,
+                    voter = retry(async || ready::until_voter(dirs, &client, &own).await) => voter?,
                 }
         joined.cancel();
         let agent =

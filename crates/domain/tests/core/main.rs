@@ -18,6 +18,7 @@ mod frozen_rejections;
 mod generated;
 mod grants;
 mod handovers;
+mod hosts;
 mod image_digests;
 mod inspection;
 mod installer;

@@ -41,7 +41,7 @@ use crate::world::{
 /// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
 
-pub(crate) const SCENARIOS: [Scenario; 41] = [
+pub(crate) const SCENARIOS: [Scenario; 42] = [
     ("deadlines", crate::deadlines::scenario),
     ("orders", crate::orders::scenario),
     ("surveys", crate::surveys::scenario),
@@ -53,6 +53,7 @@ pub(crate) const SCENARIOS: [Scenario; 41] = [
     ("networks", crate::networks::scenario),
     ("erasure", crate::erasure::scenario),
     ("clock", crate::clock::scenario),
+    ("hosts", crate::hosts::scenario),
     ("site", crate::site::scenario),
     ("facts", crate::node_record::scenario),
     ("occupants", crate::occupants::scenario),

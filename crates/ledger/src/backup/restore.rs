@@ -170,14 +170,17 @@ pub(super) fn fill(
         read(backup, |events| store.add_received(&events).map_err(RestoreError::from))?;
     let restoration = RestorationId::new(Uuid::new_v4());
     store.add(state.restore(restoration, now(), actor))?;
-    if !changes.is_empty() {
+    let change = (!changes.is_empty()).then_some(CommandBody::ChangeSite { changes });
+    let level =
+        change.as_ref().map(CommandBody::feature_level).filter(|it| *it > state.feature_level());
+    for body in level.map(|to| CommandBody::RaiseFeatureLevel { to }).into_iter().chain(change) {
         let (outcome, events) = state.apply(&Command {
             id: CommandId::new(Uuid::new_v4()),
             fingerprint: 0,
             actor: actor.to_owned(),
             at: now(),
             first_sent_at: None,
-            body: CommandBody::ChangeSite { changes },
+            body,
         });
         outcome.map_err(|rejection| OpenError::Config { reason: rejection.to_string() })?;
         store.add(events)?;

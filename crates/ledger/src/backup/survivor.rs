@@ -63,6 +63,13 @@ impl Survivor {
         self.members.iter().filter(|(id, _)| *id != self.id)
     }
 
+    /// Gives the member another address in the recovered cluster.
+    pub fn move_to(&mut self, address: String) {
+        if let Some((_, own)) = self.members.iter_mut().find(|(id, _)| *id == self.id) {
+            own.address = address;
+        }
+    }
+
     /// Writes its data to the new file `backup`, and restores that in its place with `changes`.
     /// Entries that are not known to be committed are kept: they may have been acknowledged.
     ///

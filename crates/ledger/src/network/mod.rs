@@ -8,7 +8,7 @@ mod replicate;
 mod send_snapshot;
 mod service;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -58,11 +58,18 @@ pub(crate) struct BadAddress {
 pub(crate) struct Dialler {
     pub(crate) transport: Transport,
     pub(crate) history: watch::Receiver<Option<String>>,
+    pub(crate) moved: Moved,
 }
+
+/// The members' new addresses, while the log still has the old ones. A wrong one is safe, because
+/// each message names the member that it is for.
+pub(crate) type Moved = watch::Sender<BTreeMap<MemberId, String>>;
 
 impl Dialler {
     /// A client that connects when it is first used, and again whenever the connection was lost.
     pub(crate) fn client(&self, id: MemberId, address: &str) -> Result<Client, BadAddress> {
+        let moved = self.moved.borrow();
+        let address = moved.get(&id).map_or(address, String::as_str);
         let endpoint = self
             .transport
             .endpoint(&format!("{}://{address}", self.transport.scheme()))

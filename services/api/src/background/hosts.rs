@@ -1,5 +1,6 @@
-//! The leader advances retirements and rotations, so no client has to stay connected.
+//! The leader advances retirements, reboots and rotations, so no client has to stay connected.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,10 +24,39 @@ pub(crate) async fn run(api: Arc<Api>) {
             {
                 tracing::warn!(host.id = id, %error, "cannot retire a host yet");
             }
+            if api.has_rebooted(*id, host)
+                && let Err(error) = api.end_reboot(api.own_caller().actor, *id, host).await
+            {
+                tracing::warn!(host.id = id, %error, "cannot resume a host after its reboot yet");
+            }
         }
         for (credential, rotation) in &api.site().rotations {
             if let Err(error) = api.advance_rotation(*credential, rotation).await {
                 tracing::warn!(%rotation, %error, "cannot advance a rotation yet");
+            }
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// After `init --move`, records the new addresses of the members, and then those of their hosts.
+pub(crate) async fn record_move(api: Arc<Api>) {
+    if !api.options.members_moved {
+        return;
+    }
+    loop {
+        if api.ledger.record_move().await && api.ledger.catch_up().await.is_ok() {
+            let site = api.site();
+            let moved = api.ledger.status().members.into_iter().filter_map(|member| {
+                let address = member.address.parse::<SocketAddr>().ok()?.ip();
+                (site.hosts.get(&member.id.0)?.address != address).then_some((member.id.0, address))
+            });
+            let addresses: Vec<_> = moved.collect();
+            if addresses.is_empty() {
+                return;
+            }
+            if let Err(error) = api.report_site(vec![SiteCommand::MoveHosts { addresses }]).await {
+                tracing::warn!(%error, "cannot record the hosts' new addresses yet");
             }
         }
         tokio::time::sleep(INTERVAL).await;

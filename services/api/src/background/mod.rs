@@ -3,6 +3,7 @@
 pub(crate) mod clocks;
 pub(crate) mod expiry;
 pub(crate) mod health;
+pub(crate) mod host_metrics;
 pub(crate) mod hosts;
 pub(crate) mod images;
 pub(crate) mod metrics;

@@ -34,6 +34,9 @@ pub struct Options {
     pub raft: RaftConfig,
     /// The site setting of this name: the time that a boot may take without progress.
     pub boot_seconds: Option<u32>,
+    /// The addresses in `members` are new, and replace those in the log. Remove the key once
+    /// `bessemer cluster status` shows them. On a site, `init --move` and the host manager do both.
+    pub members_moved: bool,
     /// The site settings that the file states, even with their default value.
     #[serde(skip)]
     stated: Vec<&'static str>,
@@ -57,8 +60,14 @@ impl Options {
     /// # Errors
     /// As [`Settings::config`].
     pub fn read(file: &Settings) -> Result<(Config, Self), ConfigError> {
-        let (config, options): (Config, Self) =
-            file.split(&["cluster_id", "proxy", "no_proxy", "raft", "boot_seconds"])?;
+        let (config, options): (Config, Self) = file.split(&[
+            "cluster_id",
+            "proxy",
+            "no_proxy",
+            "raft",
+            "boot_seconds",
+            "members_moved",
+        ])?;
         let stated =
             settings::ALL.iter().map(|it| it.key).filter(|key| file.contains(key)).collect();
         Ok((config, Self { stated, ..options }))

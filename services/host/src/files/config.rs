@@ -53,6 +53,7 @@ impl Service {
 pub(crate) struct ServiceConfig {
     pub(crate) member_id: u64,
     pub(crate) members: Vec<Member>,
+    pub(crate) members_moved: bool,
     pub(crate) cluster_id: Option<Uuid>,
     pub(crate) secret_keys_file: Option<PathBuf>,
     pub(crate) nats: Option<IgnoredAny>,

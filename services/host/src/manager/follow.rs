@@ -56,6 +56,9 @@ impl Manager {
         // The services that a host can run depend on the settings, so it reads those first.
         let mut request = message!(v1::SyncHostRequest { address: own.address.to_string() });
         let view = parse_view(&own, &client.sync_host(request.clone()).await?)?;
+        if self.dirs.config(Service::Member).is_ok_and(|it| it.members_moved) {
+            plan::check_move(&view, &self.dirs.membership()?)?;
+        }
         request.id = own.id;
         request.is_upgraded = self.record.lock().await.is_upgraded;
         let has_own_nats = self.dirs.config(Service::Conductor).is_ok_and(|it| it.nats.is_some());

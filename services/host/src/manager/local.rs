@@ -64,6 +64,8 @@ impl Manager {
         let keys = secrets::key_lines(files.text("secret-keys").unwrap_or_default());
         self.status.send_modify(|status| {
             status.sealing_keys = keys.map(|(name, _)| name.to_owned()).collect();
+            status.authority_expires_at =
+                plan::certificates::authority_validity(files).map(|it| it.end.into());
             status.certificates_expire_at = plan::certificates::expiry(files).map(Into::into);
         });
     }

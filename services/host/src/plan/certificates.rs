@@ -63,6 +63,7 @@ pub(crate) fn request(
     if let Some(current) = current.as_ref().filter(|_| which == Renew::Due) {
         let is_due = current.starts_at > earliest || current.expires_at < latest + RENEW_BEFORE
             || uri.as_ref().is_some_and(|uri| !current.uris.contains(uri))
+            || (role != Role::Admin && !current.hosts.contains(&own.address.to_string()))
             // A crash can come between the writes of the key and the certificate.
             || files.text(&format!("{role}-key.pem")).is_ok_and(|key| !current.has_key(key));
         let is_ours = authority.as_ref().is_ok_and(|it| it.has_issued(current));

@@ -1,5 +1,9 @@
 //! Updates a configuration file, and keeps the operator's keys, comments and layout.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use toml_edit::visit_mut::{VisitMut, visit_value_mut};
 use toml_edit::{DocumentMut, Item, TableLike, Value};
 
 use super::templates::{NO_RAMDISK, UPDATED};
@@ -7,6 +11,7 @@ use crate::Error;
 use crate::files::Service;
 use crate::files::config::syntax_error;
 
+const MEMBERS_MOVED: &str = "members_moved";
 const RAMDISK_DIR: &str = "ramdisk_dir";
 
 /// The keys of an existing file that are brought up to date.
@@ -35,7 +40,8 @@ pub fn merged(
 ) -> Result<String, Error> {
     let mut document = parse(service, existing)?;
     let template = parse(service, template)?;
-    let mut has_changed = false;
+    // The manager gets here only after the site has recorded the move.
+    let mut has_changed = merge == Merge::Membership && document.remove(MEMBERS_MOVED).is_some();
     for (key, item) in template.iter() {
         let is_selected =
             merge != Merge::Membership || ["members", "api_urls", "cluster_id"].contains(&key);
@@ -55,6 +61,47 @@ pub fn merged(
         has_changed |= set(http, RAMDISK_DIR, dir);
     }
     Ok(if has_changed { document.to_string() } else { existing.to_owned() })
+}
+
+/// The text with new addresses for old ones, wherever a value is such an address or has it as its
+/// host.
+pub fn moved(
+    service: Service,
+    existing: &str,
+    addresses: &BTreeMap<IpAddr, IpAddr>,
+) -> Result<String, Error> {
+    let mut document = parse(service, existing)?;
+    Move(addresses).visit_document_mut(&mut document);
+    if service == Service::Member {
+        set(document.as_table_mut(), MEMBERS_MOVED, &true.into());
+    }
+    Ok(document.to_string())
+}
+
+struct Move<'a>(&'a BTreeMap<IpAddr, IpAddr>);
+
+impl Move<'_> {
+    fn text(&self, text: &str) -> Option<String> {
+        if let Ok(address) = text.parse() {
+            return self.0.get(&address).map(ToString::to_string);
+        }
+        let host = |it: &IpAddr| if it.is_ipv6() { format!("[{it}]") } else { it.to_string() };
+        let (scheme, rest) = text.split_at(text.find("://").map_or(0, |at| at + 3));
+        self.0.iter().find_map(|(old, new)| {
+            let tail = rest.strip_prefix(&host(old))?;
+            (tail.is_empty() || tail.starts_with([':', '/']))
+                .then(|| format!("{scheme}{}{tail}", host(new)))
+        })
+    }
+}
+
+impl VisitMut for Move<'_> {
+    fn visit_value_mut(&mut self, value: &mut Value) {
+        match value.as_str().and_then(|text| self.text(text)) {
+            Some(text) => replace(value, text.into()),
+            None => visit_value_mut(self, value),
+        }
+    }
 }
 
 fn is_marked(item: &Item) -> bool {

@@ -94,3 +94,15 @@ pub(crate) fn files(dirs: &HostDirs, view: &View, files: &Snapshot) -> Vec<Resul
     let actions = [copy(), Ok(Some(targets))].into_iter().chain(Service::ALL.map(edit));
     actions.filter_map(Result::transpose).collect()
 }
+
+/// Fails while the site does not have the addresses of `init --move`. The manager would otherwise
+/// write the old ones back.
+pub(crate) fn check_move(view: &View, in_file: &Membership) -> Result<(), Error> {
+    let addresses = in_file.all();
+    for (id, host) in view.site.running_hosts() {
+        if let Some(given) = addresses.get(&id).filter(|it| **it != host.address) {
+            return Err(Error::MoveUnrecorded { id, recorded: host.address, given: *given });
+        }
+    }
+    Ok(())
+}

@@ -175,3 +175,19 @@ fn rotation_trusts_the_new_authority_before_it_signs_with_it() {
         assert_eq!(authority.fingerprint(), signer.fingerprint());
     }
 }
+
+#[test]
+fn move_replaces_whole_addresses_once() {
+    let pairs = [("10.0.0.1", "10.0.0.2"), ("10.0.0.2", "fd00::2")];
+    let addresses = pairs.map(|(old, new)| (old.parse().unwrap(), new.parse().unwrap())).into();
+    for (old, new) in [
+        ("10.0.0.1:6385", "10.0.0.2:6385"),
+        ("https://10.0.0.2/a", "https://[fd00::2]/a"),
+        ("10.0.0.2", "fd00::2"),
+        ("10.0.0.11:6385", "10.0.0.11:6385"),
+        ("/srv/10.0.0.1", "/srv/10.0.0.1"),
+    ] {
+        let file = |value| format!("[a]\nb = [{{ c = \"{value}\" }}] # note\n");
+        assert_eq!(edit::moved(Service::Conductor, &file(old), &addresses).unwrap(), file(new));
+    }
+}

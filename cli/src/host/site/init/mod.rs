@@ -1,6 +1,7 @@
 //! `bessemer init`.
 
 mod join;
+mod relocate;
 mod restore;
 mod start;
 
@@ -70,6 +71,9 @@ pub(crate) struct Init {
     /// Continue with this host's data alone, after the other hosts were lost for good
     #[arg(long, group = "origin")]
     recover: bool,
+    /// Give hosts new addresses. Run it on every host, with the same list
+    #[arg(long = "move", value_name = "ID=IP,...", value_delimiter = ',', value_parser = relocate::parse, group = "origin")]
+    moves: Vec<(u64, IpAddr)>,
     /// The deploy ramdisk. Default: the package's
     #[arg(long, value_name = "DIR")]
     ramdisk_dir: Option<PathBuf>,
@@ -107,6 +111,7 @@ impl Init {
                 setup
             }
             (None, _) if self.recover => self.recover(existing.as_ref()).await?,
+            (None, _) if !self.moves.is_empty() => self.move_hosts(existing.as_ref())?,
             (None, Some(own)) => self.repeat(own).await?,
             (None, None) => self.found_or_join().await?,
         };
@@ -117,6 +122,22 @@ impl Init {
             restoration.run(dirs, &own)?;
         }
         let starts = !self.no_start && systemd::runs(dirs);
+        if !self.moves.is_empty() {
+            // There is no quorum to wait for until the other hosts have moved.
+            self.defer(&own, settings)?;
+            if starts {
+                systemd::systemctl(
+                    &[&["start", systemd::MANAGER][..], &systemd::SERVICES].concat(),
+                )?;
+            }
+            let next =
+                if starts { "Its services are starting" } else { "Restart `bessemer serve`" };
+            return print(&format!(
+                "Host {} has the address {}. {next}.\nRepeat the command on every other host, and \
+                 then check `bessemer doctor`.\n",
+                own.id, own.address
+            ));
+        }
         if starts {
             Box::pin(start::start(dirs, &own, &changed, settings)).await?;
         } else {
@@ -162,14 +183,14 @@ impl Init {
         }
         configs::member(dirs)?;
         let own = dirs.membership()?;
-        if own.address != *address {
+        if own.address != *address && self.moves.is_empty() && !self.recover {
             let hint = if self.restore.is_some() {
                 "move the directory away, and give it with --keys"
             } else {
-                "retire it, and join as a new host"
+                "to change addresses, run `init --address IP --move ID=IP,...` on every host"
             };
             return Err(Failure::refused(format!(
-                "this host was set up as {} in {}, and its address cannot change",
+                "this host was set up as {} in {}",
                 own.address,
                 dirs.etc().display()
             ))

@@ -15,7 +15,7 @@ use bessemer_host::systemd;
 use bessemer_runtime::chain;
 use bessemer_secrets::{KeyRing, unusable_keys};
 
-use super::{Init, Setup};
+use super::{Init, Setup, relocate};
 use crate::commands::cluster::backup::{at, keys_needed, refusal};
 use crate::commands::cluster::recover;
 use crate::failure::Failure;
@@ -161,15 +161,28 @@ impl Init {
                 .hint("--restore starts from a backup")
         })?;
         if own.others.is_empty() {
-            return Err(Failure::refused("this host is the only one, and needs no recovery"));
+            return Err(Failure::refused("this host is the only one, and needs no recovery")
+                .hint(format!("--move {}=IP changes its address", own.id)));
         }
         let secrets = Secrets::read(&self.dirs.etc())?;
         check_down(&own.others)?;
+        let mut changes = keep_only(own, &own.others);
+        let mut files = Vec::new();
+        if self.address != own.address {
+            eprintln!(
+                "warning: this keeps only this host's writes, and retires the others; `init --move` \
+                 is for hosts that are not lost"
+            );
+            files = relocate::plan(&self.dirs, &[(own.address, self.address)].into())?;
+            changes.push(SiteCommand::MoveHosts { addresses: vec![(own.id, self.address)] });
+        }
         stop_services(&self.dirs)?;
         let data = configs::member(&self.dirs)?.0.data_dir;
+        let address = SocketAddr::new(self.address, ports::MEMBER).to_string();
         let (restored, _) =
-            Box::pin(recover::recover(&data, ACTOR, keep_only(own, &own.others))).await?;
+            Box::pin(recover::recover(&data, Some(address), ACTOR, changes)).await?;
         finish(&self.dirs, &restored, own.others.clone())?;
+        let own = relocate::write(&self.dirs, files)?;
         Ok(Setup { own: own.among(&[]), secrets, record: None })
     }
 }
@@ -214,7 +227,7 @@ fn check_down(hosts: &BTreeMap<u64, IpAddr>) -> Result<(), Failure> {
     )
 }
 
-fn stop_services(dirs: &HostDirs) -> Result<(), Failure> {
+pub(super) fn stop_services(dirs: &HostDirs) -> Result<(), Failure> {
     if systemd::runs(dirs) {
         systemd::systemctl(
             &[&["stop", systemd::MANAGER, "bessemer-nats"], &systemd::SERVICES[..]].concat(),

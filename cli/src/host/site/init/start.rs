@@ -34,7 +34,7 @@ pub(super) async fn start(
     }
     let client = ready::client(dirs, own)?;
     let wait = async {
-        ready::until_voter(&client, own).await?;
+        ready::until_voter(dirs, &client, own).await?;
         systemctl(&["enable", "--now", systemd::MANAGER])?;
         ready::until_registered(dirs, &client, own.id).await?;
         if !set.is_empty() {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Credential, Grant, HostState, Issuer, Phase, Service, Site};
+use super::{Credential, Grant, HostState, Issuer, Phase, Reboot, Service, Site};
 use crate::model::{Rejection, Timestamp};
 
 /// A change of the site. `members` are the ids of the Raft members, which the state does not hold.
@@ -52,11 +52,21 @@ pub enum SiteCommand {
     EvictImage { image: String, missed: BTreeSet<String> },
     /// Reports that a cache no longer has to evict an image.
     FinishEviction { image: String, cache: String },
+    /// From feature level 7, gives hosts new addresses.
+    MoveHosts { addresses: Vec<(u64, IpAddr)> },
+    /// From feature level 7, starts a host's planned reboot, or with `None` ends it.
+    SetReboot { id: u64, reboot: Option<Reboot> },
 }
 
 impl SiteCommand {
     pub(crate) const fn needs_level_7(&self) -> bool {
-        matches!(self, Self::IssueJoinTokenAs { .. } | Self::RevokeJoinToken { .. })
+        matches!(
+            self,
+            Self::IssueJoinTokenAs { .. }
+                | Self::RevokeJoinToken { .. }
+                | Self::MoveHosts { .. }
+                | Self::SetReboot { .. }
+        )
     }
 }
 
@@ -97,6 +107,8 @@ impl Site {
                 self.report_host(id, address, services, is_upgraded)?;
             }
             SiteCommand::RetireHost { id, state } => self.retire_host(id, state)?,
+            SiteCommand::MoveHosts { addresses } => self.move_hosts(&addresses)?,
+            SiteCommand::SetReboot { id, reboot } => self.set_reboot(id, reboot)?,
             SiteCommand::KeepOnlyHost { id, address, lost } => {
                 self.keep_only_host(id, address, &lost)
             }

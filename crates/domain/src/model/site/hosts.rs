@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 use super::{Site, Token};
+use crate::model::ids::Incarnation;
 use crate::model::{Invalid, Rejection, Timestamp};
 
 /// The number of hosts that run each optional service.
@@ -36,6 +37,22 @@ pub struct Host {
     pub services: BTreeSet<Service>,
     /// Whether it has had a still valid `admin` certificate of version 0.1.0, which names no host.
     pub is_upgraded: bool,
+    /// From feature level 7, the reboot for which it is prepared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reboot: Option<Reboot>,
+}
+
+/// A planned reboot. It ends when the host's conductor has started again.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Reboot {
+    /// The start of the preparation.
+    pub since: Timestamp,
+    /// The run of its conductor at that time.
+    pub incarnation: Option<Incarnation>,
+    /// Whether an operator had drained the conductor, which then stays drained.
+    pub was_drained: bool,
 }
 
 /// The states of a host, in the only order that it passes through them.
@@ -137,7 +154,7 @@ pub struct Rotation {
 
 impl Host {
     const fn new(address: IpAddr, state: HostState, is_upgraded: bool) -> Self {
-        Self { address, state, services: BTreeSet::new(), is_upgraded }
+        Self { address, state, services: BTreeSet::new(), is_upgraded, reboot: None }
     }
 
     /// The name of a host's conductor and image cache.
@@ -338,9 +355,41 @@ impl Site {
         Ok(())
     }
 
-    pub(super) fn retire_host(&mut self, id: u64, state: HostState) -> Result<(), Rejection> {
+    fn host_mut(&mut self, id: u64) -> Result<&mut Host, Rejection> {
         let unknown = || Rejection::NotFound { kind: "host".into(), reference: id.to_string() };
-        let host = self.hosts.get_mut(&id).ok_or_else(unknown)?;
+        self.hosts.get_mut(&id).ok_or_else(unknown)
+    }
+
+    /// All at once, so that two hosts can exchange their addresses.
+    pub(super) fn move_hosts(&mut self, addresses: &[(u64, IpAddr)]) -> Result<(), Rejection> {
+        for (id, address) in addresses {
+            self.host_mut(*id)?.address = *address;
+        }
+        for (id, host) in self.hosts.iter().filter(|(_, it)| it.state != HostState::Retired) {
+            if let Some(other) = self.host_at(host.address).filter(|other| other != id) {
+                return Err(taken(host.address, other).into());
+            }
+        }
+        Ok(())
+    }
+
+    /// One host at a time, or two operators could take the quorum together.
+    pub(super) fn set_reboot(&mut self, id: u64, reboot: Option<Reboot>) -> Result<(), Rejection> {
+        let other = self.running_hosts().find(|(other, it)| *other != id && it.reboot.is_some());
+        if let Some((other, _)) = reboot.and(other) {
+            let reason = format!(
+                "must wait until host {other} is back from its reboot; `bessemer host \
+                 prepare-reboot {other} --cancel` ends that"
+            );
+            return Err(Invalid::new("host", &id.to_string(), reason).into());
+        }
+        let host = self.host_mut(id)?;
+        host.reboot = reboot.map(|new| host.reboot.unwrap_or(new));
+        Ok(())
+    }
+
+    pub(super) fn retire_host(&mut self, id: u64, state: HostState) -> Result<(), Rejection> {
+        let host = self.host_mut(id)?;
         host.state = host.state.max(state);
         if self.hosts.values().all(|host| host.state != HostState::Active) {
             return Err(Invalid::new("id", &id.to_string(), "is the last active host").into());

@@ -19,7 +19,7 @@ pub use self::command::SiteCommand;
 
 pub use self::configuration::Configuration;
 pub use self::hosts::{
-    Credential, Host, HostState, Issuer, JoinToken, Phase, Rotation, SLOTS, Service, ports,
+    Credential, Host, HostState, Issuer, JoinToken, Phase, Reboot, Rotation, SLOTS, Service, ports,
 };
 pub use self::images::ImageName;
 pub use self::settings::{Setting, Source};

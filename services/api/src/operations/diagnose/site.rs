@@ -208,6 +208,10 @@ impl SeenSite<'_> {
                     format!("start bessemer-host, and open port 6384; {retire}"),
                 );
             }
+            if self.site().hosts.get(id).is_some_and(|it| it.reboot.is_some()) {
+                let advice = format!("reboot it, or `bessemer host prepare-reboot {id} --cancel`");
+                subject.warn(format!("host {id} has no nodes until after its reboot"), advice);
+            }
             for (task, risk) in status.iter().flat_map(|it| &it.warnings) {
                 subject.warn(format!("host {id}, {task}: {risk}"), "");
             }

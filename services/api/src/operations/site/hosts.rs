@@ -213,7 +213,7 @@ impl Api {
         Err(Failure::QuorumAtRisk { up, down, message })
     }
 
-    fn conductor_of(&self, id: u64) -> Option<v1::Conductor> {
+    pub(super) fn conductor_of(&self, id: u64) -> Option<v1::Conductor> {
         self.conductors().into_iter().find(|conductor| conductor.id == Host::name(id))
     }
 
@@ -251,7 +251,7 @@ fn parse_address(text: &str) -> Result<IpAddr, Invalid> {
     text.parse().map_err(|_| Invalid::new("address", text, "is not an IP address"))
 }
 
-fn to_proto(id: u64, host: &Host) -> v1::Host {
+pub(super) fn to_proto(id: u64, host: &Host) -> v1::Host {
     message!(v1::Host {
         id,
         address: host.address.to_string(),

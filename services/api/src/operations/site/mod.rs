@@ -3,6 +3,7 @@
 pub(crate) mod clocks;
 mod hosts;
 pub(crate) mod inventory;
+mod reboot;
 mod rotation;
 mod settings;
 mod tokens;

@@ -119,6 +119,11 @@ fn site_command(run: &mut Run) -> SiteCommand {
         13 => SiteCommand::ReportPin { image, pinned: run.chance(50) },
         14 => SiteCommand::EvictImage { image, missed: [name].into() },
         15 => SiteCommand::FinishEviction { image, cache: name },
+        // A transcript goes to a release's core, which cannot parse these.
+        16 if run.inputs.is_none() => SiteCommand::MoveHosts { addresses: vec![(id, address)] },
+        17 if run.inputs.is_none() => {
+            SiteCommand::SetReboot { id, reboot: run.chance(50).then(Default::default) }
+        }
         _ => {
             let value = run.chance(35).then(|| value.to_owned());
             SiteCommand::Set { values: BTreeMap::from([(key.to_owned(), value)]) }
