@@ -113,6 +113,33 @@ groups:
         annotations:
           summary: The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}
           description: Then nobody believes it any more. A new one is taken as soon as its file is there, without a restart.
+      - alert: BessemerAuthorityExpires
+        expr: min(bessemer_api_host_authority_expires_timestamp_seconds) - time() < 120 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: The site's certificate authority expires in {{ $value | humanizeDuration }}
+          description: Run `bessemer host rotate-authority`, and give clients the new ca.pem.
+      - alert: BessemerHostManagerDown
+        expr: bessemer_api_host_manager_up == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The manager of host {{ $labels.host }} does not respond
+          description: The host makes no backups and renews no certificates. See `journalctl -u bessemer-host`.
+      - alert: BessemerHostTaskFails
+        expr: bessemer_api_host_failing_tasks > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A task of the manager of host {{ $labels.host }} fails
+          description: Run `bessemer doctor` to see the task and its error.
+      - alert: BessemerBackupMissing
+        expr: time() - bessemer_api_host_backup_timestamp_seconds > 2 * (bessemer_api_host_backup_interval_seconds > 0)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Host {{ $labels.host }} has no backup from the last two intervals
+          description: Run `bessemer doctor` to see why. `bessemer cluster backup FILE` makes one now.
       - alert: BessemerImageCacheFull
         # The count exists from the first refusal on, which is no increase.
         expr: >
