@@ -311,6 +311,7 @@ async fn assemble(
         file_settings,
         cache_pool: image_caches,
         leases: Mutex::new(Leases::default()),
+        has_caught_up: false.into(),
         has_awaited_notice: false.into(),
         progress: Mutex::new(Heard::default()),
         conditions,

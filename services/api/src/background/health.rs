@@ -1,11 +1,14 @@
 //! Whether this member is of use: as `grpc.health.v1` tells it, as monitoring asks, and as pages say it.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bessemer_ledger::{Ledger, Status};
 use tokio::time::interval;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
+
+use crate::operations::api::Api;
 
 /// How often it is looked at: a fraction of an election.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -21,6 +24,13 @@ pub(crate) fn of_use(status: &Status) -> Result<(), String> {
         }
         (None, None, Some(_)) => Ok(()),
     }
+}
+
+/// A rolling restart goes on to the next member when this one is ready, so it must have the log.
+pub(crate) fn readiness(api: &Api) -> Result<(), String> {
+    of_use(&api.ledger.status())?;
+    let has_caught_up = api.has_caught_up.load(Ordering::Relaxed);
+    has_caught_up.then_some(()).ok_or_else(|| "catching up with the leader".to_owned())
 }
 
 /// Whether enough voters answer this leader. One that is cut off does not stop to lead, it only decides nothing.

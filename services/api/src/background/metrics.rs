@@ -60,7 +60,7 @@ pub(crate) fn monitor(api: &Arc<Api>, commands: &CommandMetrics) -> Monitor {
             looked.status(&asked.ledger.status());
             looked.state(&asked.ledger.state());
         }),
-        ready: Box::new(move || health::of_use(&told.ledger.status())),
+        ready: Box::new(move || health::readiness(&told)),
     }
 }
 

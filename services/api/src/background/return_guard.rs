@@ -31,6 +31,7 @@ pub(crate) async fn run(api: Arc<Api>) {
         while api.ledger.catch_up().await.is_err() {
             sleep(POLL_INTERVAL).await;
         }
+        api.has_caught_up.store(true, Ordering::Relaxed);
         let site = api.site();
         if let Some(host) = site.hosts.get(&api.config.member_id) {
             let until_listening = async {

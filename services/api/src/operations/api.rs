@@ -49,6 +49,8 @@ pub(crate) struct Api {
     pub(crate) commits: Arc<Commits>,
     pub(crate) cache_pool: Pool,
     pub(crate) leases: Mutex<Leases>,
+    /// Whether this member has had all committed entries at some time since its start.
+    pub(crate) has_caught_up: AtomicBool,
     /// Whether a site that has replaced this one has had the time to stop it.
     pub(crate) has_awaited_notice: AtomicBool,
     /// Where the step stands that a node is at.
