@@ -10,7 +10,7 @@ use bessemer_proto::raft::v1 as pb;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::Precondition;
-use openraft::{EntryPayload, Instant as _, Membership};
+use openraft::{ChangeMembers, EntryPayload, Instant as _, Membership};
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
@@ -82,13 +82,12 @@ impl Changer {
             self.moved.send_replace(BTreeMap::new());
             return true;
         }
-        if let Ok(Observed { mut group, precondition, .. }) = self.observe(Instant::now()) {
-            for (id, address) in moved {
-                group.addresses.entry(id).and_modify(|it| *it = address);
-            }
-            let deadline = Instant::now() + CHANGE_TIMEOUT;
-            if let Err(error) = self.append(&group, precondition, deadline).await {
-                tracing::warn!(?error, "cannot record the members' new addresses yet");
+        if let Ok(Observed { group, .. }) = self.observe(Instant::now()) {
+            let known = moved.into_iter().filter(|(id, _)| group.addresses.contains_key(id));
+            let nodes = known.map(|(id, address)| (id, MemberAddress { address })).collect();
+            let change = self.route.raft.change_membership(ChangeMembers::SetNodes(nodes), true);
+            if let Ok(Err(error)) = tokio::time::timeout(CHANGE_TIMEOUT, change).await {
+                tracing::warn!(%error, "cannot record the members' new addresses yet");
             }
         }
         false
