@@ -33,7 +33,8 @@ pub enum Error {
     DiskFull(PathBuf),
     #[error(
         "this host has been retired: {0}. To use it again, move its configuration and data away, \
-             and join as a new host"
+             and join as a new host. If that site is a restore drill, stop it, delete the file \
+             `retired` beside api.toml, and repeat `bessemer init`"
     )]
     Retired(String),
     #[error(

@@ -67,6 +67,8 @@ impl Api {
         }
         let incarnation = request.incarnation.parse()?;
         let registered = self.renew(&conductor, incarnation, request.progress, request.condition);
+        // Another leader has waited, so only this member was away, and not the whole site.
+        self.has_awaited_notice.fetch_or(registered && request.has_lease, Ordering::Relaxed);
         let may_grant =
             || self.has_awaited_notice.load(Ordering::Relaxed) || self.site().hosts.is_empty();
         if !(registered && self.leads().await && may_grant()) {

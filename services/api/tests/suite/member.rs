@@ -156,7 +156,7 @@ impl Running {
             conductor_id: CONDUCTOR.to_owned(),
             incarnation: self.incarnation.to_string(),
             progress,
-            condition: None,
+            ..Default::default()
         };
         let answer = self.client.heartbeat(request).await.remove(0);
         answer.unwrap().registered

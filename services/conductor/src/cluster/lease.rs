@@ -116,6 +116,7 @@ async fn heartbeat(
         conductor_id: heartbeats.cluster.own.id.to_string(),
         incarnation: heartbeats.cluster.own.incarnation.to_string(),
         progress,
+        has_lease: heartbeats.cluster.has_lease(),
         condition: Some(condition(heartbeats)),
     };
     let responses = join_all(recipients.into_iter().map(|channel| {

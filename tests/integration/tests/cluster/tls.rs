@@ -165,7 +165,7 @@ async fn services_are_held_to_their_job() {
         conductor_id: id.to_owned(),
         incarnation: uuid::Uuid::new_v4().to_string(),
         progress: Vec::new(),
-        condition: None,
+        ..Default::default()
     };
     let own = conductor.heartbeat(heartbeat("c7")).await.remove(0);
     assert!(!own.unwrap().registered);
