@@ -27,6 +27,9 @@ pub const CURSOR_PREFIX: &str = "cursors.";
 /// that reaches `max_bytes` can drop the oldest message, even with the policy `discard: new`.
 pub const LIMIT_MARGIN_BYTES: i64 = 64 << 20;
 
+/// The description of a stream whose `max_bytes` a host manager has set, and not an operator.
+pub const LIMITED_DESCRIPTION: &str = "The cluster's events, up to the site setting nats.limit_mib";
+
 /// The maximum number of events buffered while the stream is slow or unavailable: about 20 MB.
 /// Beyond it only the subjects are recorded, and the events are read back from the ledger.
 const EVENTS_MAX: usize = 20_000;

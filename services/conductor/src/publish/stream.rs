@@ -6,12 +6,12 @@ use std::time::Duration;
 use async_nats::jetstream::context::PublishErrorKind;
 use async_nats::jetstream::message::{PublishMessage, StreamMessage};
 use async_nats::jetstream::publish::PublishAck;
-use async_nats::jetstream::stream::{Config, DiscardPolicy, LastRawMessageErrorKind, Stream};
+use async_nats::jetstream::stream::{Config, LastRawMessageErrorKind, Stream};
 use async_nats::jetstream::{self, Context as JetStream, ErrorCode};
 use bessemer_domain::model::ids::ClusterId;
 use bessemer_domain::process::outbox::{
-    Acknowledgement, CURSOR_PREFIX, CURSOR_STREAM, Cursor, LIMIT_MARGIN_BYTES, SEQUENCE_HEADER,
-    STREAM,
+    Acknowledgement, CURSOR_PREFIX, CURSOR_STREAM, Cursor, LIMIT_MARGIN_BYTES, LIMITED_DESCRIPTION,
+    SEQUENCE_HEADER, STREAM,
 };
 use bessemer_domain::{SealedEvent, Subject, Timestamp};
 use bessemer_proto::v1::Event;
@@ -249,7 +249,7 @@ impl EventStream {
         let info = self.stream.get_info().await.map_err(server("read the size of the stream"))?;
         let limit = info.config.max_bytes - LIMIT_MARGIN_BYTES;
         let mut room = ROOM_BYTES_MAX;
-        if limit > 0 && info.config.discard == DiscardPolicy::New {
+        if limit > 0 && info.config.description.as_deref() == Some(LIMITED_DESCRIPTION) {
             room = room.min(limit - info.state.bytes.cast_signed());
         }
         self.room_bytes.store(room - bytes, Ordering::Relaxed);

@@ -11,7 +11,9 @@ use async_nats::jetstream::message::PublishMessage;
 use async_nats::jetstream::stream::{Config, DiscardPolicy, RawMessageErrorKind, Stream};
 use async_nats::jetstream::{self, Context};
 use bessemer_domain::model::site::settings;
-use bessemer_domain::process::outbox::{CURSOR_PREFIX, CURSOR_STREAM, SEQUENCE_HEADER, STREAM};
+use bessemer_domain::process::outbox::{
+    CURSOR_PREFIX, CURSOR_STREAM, LIMITED_DESCRIPTION, SEQUENCE_HEADER, STREAM,
+};
 use bessemer_runtime::clock;
 use futures::{StreamExt, TryStreamExt};
 use tokio::time::sleep;
@@ -97,12 +99,13 @@ impl LedStream {
     async fn set_limit(&self, limit: Option<u64>) -> Result<(), async_nats::Error> {
         let info = self.stream.cached_info();
         // Without the setting, a limit that an operator gave the stream by hand stays.
-        let is_ours = limit.is_some() || info.config.discard == DiscardPolicy::New;
-        if let Some(max_bytes) = max_bytes(info.state.bytes, limit)
-            && is_ours
-            && max_bytes != info.config.max_bytes
-        {
-            let config = Config { max_bytes, discard: DiscardPolicy::New, ..info.config.clone() };
+        let is_ours =
+            limit.is_some() || info.config.description.as_deref() == Some(LIMITED_DESCRIPTION);
+        let max_bytes = max_bytes(info.state.bytes, limit);
+        if is_ours && max_bytes != info.config.max_bytes {
+            let description = limit.map(|_| LIMITED_DESCRIPTION.to_owned());
+            let discard = if limit.is_some() { DiscardPolicy::New } else { DiscardPolicy::Old };
+            let config = Config { max_bytes, discard, description, ..info.config.clone() };
             self.jetstream.update_stream(config).await?;
         }
         Ok(())

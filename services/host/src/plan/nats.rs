@@ -112,7 +112,8 @@ impl Server {
                 },
             ] },
         });
-        if site.commanded(settings::NATS_LIMIT.name).is_some() {
+        let was_limited = files.text(FILE)?.contains("max_file_store");
+        if was_limited || site.commanded(settings::NATS_LIMIT.name).is_some() {
             // By default this follows the free space at each start, and a stream with a higher
             // `max_bytes` would not load.
             config["jetstream"]["max_file_store"] = (1_u64 << 50).into();

@@ -31,12 +31,11 @@ impl Trim {
     }
 }
 
-/// The stream's `max_bytes`. `None` while the stream is so large that the server would drop
-/// messages for it, read or not.
-pub(crate) fn max_bytes(bytes: u64, limit: Option<u64>) -> Option<i64> {
-    let Some(limit) = limit else { return Some(-1) };
-    let excess = bytes.saturating_sub(limit).cast_signed();
-    (excess < LIMIT_MARGIN_BYTES / 2).then_some(limit.cast_signed() + LIMIT_MARGIN_BYTES)
+/// The stream's `max_bytes`. It stays well above the size of a stream that has yet to be trimmed,
+/// because the server would drop messages for it, read or not.
+pub(crate) fn max_bytes(bytes: u64, limit: Option<u64>) -> i64 {
+    let least = bytes.cast_signed() + LIMIT_MARGIN_BYTES / 2;
+    limit.map_or(-1, |limit| least.max(limit.cast_signed() + LIMIT_MARGIN_BYTES))
 }
 
 #[cfg(test)]
@@ -58,9 +57,9 @@ mod tests {
     }
 
     #[test]
-    fn lower_limit_waits_for_the_trim() {
-        assert_eq!(max_bytes(1 << 30, Some(1 << 20)), None);
-        assert_eq!(max_bytes(1 << 20, Some(1 << 20)), Some(65 << 20));
-        assert_eq!(max_bytes(1 << 30, None), Some(-1));
+    fn lower_limit_makes_the_server_drop_nothing() {
+        assert_eq!(max_bytes(1 << 30, Some(1 << 20)), 1056 << 20);
+        assert_eq!(max_bytes(1 << 20, Some(1 << 20)), 65 << 20);
+        assert_eq!(max_bytes(1 << 30, None), -1);
     }
 }
