@@ -8,7 +8,7 @@ from pathlib import Path
 
 from testbed.cluster import REPOSITORY, TARGET
 from testbed.processes import run
-from upgrade.build import PROGRAMS, build_commit, require_programs, resolve_commit
+from upgrade.build import build_commit, programs_of, require_programs, resolve_commit
 
 CACHE = TARGET / "site"
 # The last release whose sites had no host manager.
@@ -27,8 +27,8 @@ def root_file_system() -> Path:
 
 def package(programs: Path, source: Path = REPOSITORY, name: str = "new") -> Path:
     """Returns a directory with the package of `programs`, and with their agent for the machines."""
-    require_programs(programs)
-    times = [str((programs / program).stat().st_mtime_ns).encode() for program in PROGRAMS]
+    require_programs(programs, programs_of(source))
+    times = [str((programs / program).stat().st_mtime_ns).encode() for program in programs_of(source)]
     directory = CACHE / f"{name}-{_digest([*times, *_contents(source / 'deploy')])}"
     if not directory.exists():
         print(f"building {directory}")

@@ -14,6 +14,8 @@ from testbed.processes import run
 
 BUILDS = TARGET / "upgrade"
 PROGRAMS = ("bessemer", "bessemer-agent", "bessemer-api", "bessemer-conductor", "bessemer-image-cache")
+# Releases up to 0.2.0 lack this program.
+HOST_MANAGER = "bessemer-host"
 
 # The first release optimises everything in the dev profile. Later ones optimise a few packages, and
 # keep these settings so that their dependencies match those of the working tree.
@@ -44,7 +46,7 @@ def build_commit(commit: str) -> Path:
     if not target.exists() and (TARGET / "debug/deps").is_dir():
         _copy_dependencies(TARGET / "debug", target)
     # --workspace selects the same features of the dependencies as the working tree's tests.
-    options = [f"--target-dir={target}", "--workspace", *(f"--bin={name}" for name in PROGRAMS)]
+    options = [f"--target-dir={target}", "--workspace", *(f"--bin={name}" for name in programs_of(source))]
     if '[profile.dev.package."*"]' in (source / "Cargo.toml").read_text():
         options += [f"--config={setting}" for setting in UNOPTIMISED_CONFIG]
     _cargo_build(source, options, UNOPTIMISED_ENV, programs)
@@ -69,9 +71,14 @@ def working_tree_feature_level() -> int:
     return int(match[1])
 
 
-def require_programs(directory: Path) -> None:
-    """Fails unless `directory` contains all programs."""
-    missing = [name for name in PROGRAMS if not os.access(directory / name, os.X_OK)]
+def programs_of(source: Path) -> tuple[str, ...]:
+    """Returns the names of the programs that a source tree builds."""
+    return (*PROGRAMS, HOST_MANAGER) if (source / "services/host").is_dir() else PROGRAMS
+
+
+def require_programs(directory: Path, names: tuple[str, ...] = PROGRAMS) -> None:
+    """Fails unless `directory` contains these programs, by default those of every release."""
+    missing = [name for name in names if not os.access(directory / name, os.X_OK)]
     if missing:
         raise Failure(f"{directory} lacks {', '.join(missing)}")
 
@@ -88,9 +95,9 @@ def _cargo_build(source: Path, options: list[str], env: dict[str, str], destinat
     staging.mkdir(parents=True)
     for line in result.stdout.splitlines():
         executable = json.loads(line).get("executable")
-        if executable and Path(executable).name in PROGRAMS:
+        if executable and Path(executable).name in programs_of(source):
             shutil.copy(executable, staging)
-    require_programs(staging)
+    require_programs(staging, programs_of(source))
     shutil.rmtree(destination, ignore_errors=True)
     staging.rename(destination)
 
