@@ -8,6 +8,7 @@ import guide
 import network
 from dhcp import Client, Reply
 from lab import Lab, check_equal, eventually
+from testbed import web
 from testbed.checks import check
 from testbed.processes import run
 
@@ -23,7 +24,10 @@ PXE_FILES = {
     Client(11): r"ipxe-arm64\.efi",
     **{Client(architecture, is_ipxe=True): r"http://.*/boot\.ipxe" for architecture in (0, 7, 11)},
 }
-HTTP_FILES = {Client(16, "HTTPClient"): r"http://.*", Client(19, "HTTPClient"): r"http://.*arm64.*"}
+HTTP_FILES = {
+    Client(16, "HTTPClient"): r"http://.*/http-boot\.iso",
+    Client(19, "HTTPClient"): r"http://.*/http-boot-arm64\.iso",
+}
 
 
 def every_host_leases_addresses(lab: Lab) -> None:
@@ -87,9 +91,12 @@ def _offers(lab: Lab, client: Client) -> list[Reply]:
 
 def _fetch_boot_file(client: Client, reply: Reply, pattern: str) -> None:
     check(re.fullmatch(pattern, reply.file), f"{client} should boot {pattern}: {reply}")
+    url = reply.file if "://" in reply.file else f"tftp://{reply.next_server}/{reply.file}"
     if client in HTTP_FILES:
         check(reply.options.get(dhcp.VENDOR_CLASS, b"").startswith(b"HTTPClient"), f"firmware ignores {reply}")
-    url = reply.file if "://" in reply.file else f"tftp://{reply.next_server}/{reply.file}"
+        check_equal(web.request("GET", url).status, 404, f"status of {url} for a machine that no node waits for")
+        # The same ISO, as BMCs get it.
+        url = url.replace("/http-boot", "/site")
     run("curl", "--fail", "--no-progress-meter", "--noproxy", "*", "--max-time", "30", "--output", "/dev/null", url)
 
 
