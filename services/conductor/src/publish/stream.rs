@@ -179,10 +179,6 @@ impl EventStream {
             .await
             .map_err(server("make the event stream"))?;
         let is_managed = super::target::is_of_hosts(config);
-        if is_managed && stream.cached_info().state.last_sequence == 0 {
-            // Any cursors are those of a stream that was deleted.
-            jetstream.delete_stream(CURSOR_STREAM).await.ok();
-        }
         Ok(Self { client, jetstream, stream, is_managed, room_bytes: 0.into() })
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use async_nats::jetstream::message::PublishMessage;
+use async_nats::jetstream::response::Response;
 use async_nats::jetstream::stream::{Config, DiscardPolicy, RawMessageErrorKind, Stream};
 use async_nats::jetstream::{self, Context};
 use bessemer_domain::model::site::settings;
@@ -16,6 +17,7 @@ use bessemer_domain::process::outbox::{
 };
 use bessemer_runtime::clock;
 use futures::{StreamExt, TryStreamExt};
+use serde::de::IgnoredAny;
 use tokio::time::sleep;
 
 use super::{Manager, NATS, nats};
@@ -25,7 +27,7 @@ use crate::plan::stream::{Trim, max_bytes};
 const TASK: &str = "stream";
 const INTERVAL: Duration = Duration::from_secs(2);
 
-const MESSAGES_PER_PASS: usize = 20_000;
+const MESSAGES_PER_PASS: usize = 4000;
 const READS_AT_ONCE: usize = 16;
 
 /// About the size of a stored message's subject and headers.
@@ -125,7 +127,7 @@ impl LedStream {
         let reads = futures::stream::iter(sequences).map(|it| self.stream.get_raw_message(it));
         let mut messages = reads.buffered(READS_AT_ONCE);
         let mut cursors = BTreeMap::new();
-        let mut last = 0;
+        let mut due = Vec::new();
         while let Some(message) = messages.next().await {
             let message = match message {
                 Err(error) if error.kind() == RawMessageErrorKind::NoMessageFound => continue,
@@ -134,17 +136,27 @@ impl LedStream {
             if !trim.takes(message.time.into(), message.payload.len() as u64 + OVERHEAD_BYTES) {
                 break;
             }
-            last = message.sequence;
+            due.push(message.sequence);
             let sequence = message.headers.get(SEQUENCE_HEADER).map(ToString::to_string);
             cursors.extend(sequence.map(|it| (message.subject.to_string(), it)));
         }
         self.save_cursors(cursors).await?;
         // A consumer may have been created meanwhile.
-        let last = last.min(self.read_by_all().await?.0);
-        if last >= state.first_sequence {
-            self.stream.purge().sequence(last + 1).await?;
+        let (read_upto, _) = self.read_by_all().await?;
+        for sequence in due.into_iter().take_while(|it| *it <= read_upto) {
+            self.delete(sequence).await?;
         }
         Ok(None)
+    }
+
+    /// One message at a time, and never by a purge: a clustered nats-server 2.9 replays that after
+    /// a crash as a purge of all messages that the stream then had.
+    async fn delete(&self, sequence: u64) -> Result<(), async_nats::Error> {
+        let request = serde_json::json!({ "seq": sequence, "no_erase": true });
+        match self.jetstream.request(format!("STREAM.MSG.DELETE.{STREAM}"), &request).await? {
+            Response::Ok(IgnoredAny) => Ok(()),
+            Response::Err { error } => Err(error.into()),
+        }
     }
 
     /// The last message that no durable consumer needs, and the consumer that needs the next.
@@ -152,7 +164,10 @@ impl LedStream {
         let mut lowest = (self.stream.cached_info().state.last_sequence, None);
         // The list of consumers, unlike that of their names, omits those that have no leader.
         for name in self.stream.consumer_names().try_collect::<Vec<_>>().await? {
-            let info = self.stream.consumer_info(&name).await?;
+            let Ok(info) = self.stream.consumer_info(&name).await else {
+                // Its position is unknown while its server is down.
+                return Ok((0, Some(name)));
+            };
             let needs_after = match (info.num_ack_pending, info.num_pending) {
                 (0, 0) => continue,
                 (0, _) => info.delivered.stream_sequence,
