@@ -3,9 +3,9 @@
 use std::fs::{self, DirBuilder, File};
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bessemer_domain::model::site::settings;
 use bessemer_proto::v1;
@@ -36,18 +36,26 @@ const HEADER_BLOCK_BYTES: usize = 8192;
 pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
     let directory = manager.dirs.var().join("backups");
     let mut newest_host = None;
+    let mut verified = None;
     loop {
         let view = manager.view();
         // Without a quorum, the history is unknown, and the operator needs this most.
         let suffix = view.as_ref().map_or_else(|| ".backup".to_owned(), suffix);
         let mut present = block_in_place(|| list(&directory, &suffix));
         present.sort();
+        let mut damaged = None;
+        if let Some(newest) = present.last().filter(|it| verified != Some(it.written_at)) {
+            match manager.checks.backup(&directory.join(&newest.name)).await {
+                Ok(()) => verified = Some(newest.written_at),
+                Err(reason) => damaged = present.pop().map(|it| (directory.join(it.name), reason)),
+            }
+        }
         let paths = present.iter().rev().map(|it| directory.join(&it.name).display().to_string());
         manager.status.send_modify(|status| {
             status.backups = paths.take(REPORTED_MAX).collect();
             status.last_backup_at = present.iter().map(|it| it.written_at).max().map(Into::into);
         });
-        let mut result = Ok(());
+        let mut result = damaged.clone().map_or(Ok(()), |(_, reason)| Err(Error::Backup(reason)));
         if let Some(view) = view {
             // A restore retires the hosts that its backup knows, so a new host needs a new backup.
             let highest = view.own.all().into_keys().max();
@@ -55,9 +63,12 @@ pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
             let interval =
                 Duration::from_mins(view.site.setting(settings::BACKUP_INTERVAL).unwrap_or(0));
             if !interval.is_zero()
-                && (has_grown || backups::is_due(&present, interval, clock::now()))
+                && (has_grown
+                    || damaged.is_some()
+                    || backups::is_due(&present, interval, clock::now()))
             {
-                result = back_up(&manager, &view, &directory, present).await;
+                let written = back_up(&manager, &view, &directory, present, damaged).await;
+                result = written.map(|at| verified = Some(at));
             }
             newest_host = newest_host.max(result.is_ok().then_some(highest));
         }
@@ -86,17 +97,24 @@ pub(super) fn list(directory: &Path, suffix: &str) -> Vec<Backup> {
     fs::read_dir(directory).into_iter().flatten().flatten().filter_map(read).collect()
 }
 
+/// Returns the time of the new backup.
 async fn back_up(
     manager: &Manager,
     view: &View,
     directory: &Path,
     mut earlier: Vec<Backup>,
-) -> Result<(), Error> {
+    damaged: Option<(PathBuf, String)>,
+) -> Result<SystemTime, Error> {
     let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
     created.map_err(Error::file("create", directory))?;
     // One name, so that crashes leave no more than one such file.
     let draft = receive(manager, view, &directory.join(format!(".{}.tmp", view.own.id))).await?;
     manager.checks.backup(&draft.path).await.map_err(Error::Backup)?;
+    // Only now is it certain that the check itself works.
+    if let Some((path, reason)) = damaged {
+        tracing::warn!(reason, "replacing a damaged backup");
+        fs::rename(&path, path.with_extension("damaged")).map_err(Error::file("rename", &path))?;
+    }
 
     let path_at = |time| directory.join(timestamp(time) + &suffix(view));
     let now = clock::now();
@@ -116,7 +134,7 @@ async fn back_up(
         };
         result.map_err(Error::file("clean up", directory))?;
     }
-    Ok(())
+    Ok(now)
 }
 
 async fn receive(manager: &Manager, view: &View, path: &Path) -> Result<Draft, Error> {

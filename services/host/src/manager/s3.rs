@@ -58,7 +58,7 @@ pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
         let mut result = Ok(());
         if let Some(upload) = &upload {
             manager.warn(TASK, Some("the newest backup is not in S3 yet".to_owned()));
-            result = upload.run(&directory, &manager.dirs.file(CREDENTIALS_FILE)).await;
+            result = upload.run(&manager, &directory).await;
         }
         let delay = if result.is_ok() { Duration::MAX } else { RETRY_DELAY };
         manager.report(TASK, result);
@@ -117,15 +117,17 @@ impl Upload {
         Ok((bucket.map_err(|it| self.failed(it))?, key))
     }
 
-    async fn run(&self, directory: &Path, credentials_file: &Path) -> Result<(), Error> {
+    async fn run(&self, manager: &Manager, directory: &Path) -> Result<(), Error> {
         let credentials =
             self.credentials.as_deref().and_then(parse_credentials).ok_or_else(|| {
                 let reason =
                     "must exist, and set aws_access_key_id and aws_secret_access_key once each";
-                Error::invalid(credentials_file.display(), reason)
+                Error::invalid(manager.dirs.file(CREDENTIALS_FILE).display(), reason)
             })?;
         let (bucket, key) = self.bucket_and_key()?;
         let path = directory.join(&self.file);
+        // A file that was damaged since must not replace its good copy.
+        manager.checks.backup(&path).await.map_err(Error::Backup)?;
         let (size, md5, file) = measure(&path).await.map_err(Error::file("read", &path))?;
         let client = bessemer_runtime::http_client()
             .redirect(reqwest::redirect::Policy::none())
