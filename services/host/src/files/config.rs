@@ -54,6 +54,7 @@ pub(crate) struct ServiceConfig {
     pub(crate) member_id: u64,
     pub(crate) members: Vec<Member>,
     pub(crate) members_moved: bool,
+    pub(crate) data_dir: Option<PathBuf>,
     pub(crate) cluster_id: Option<Uuid>,
     pub(crate) secret_keys_file: Option<PathBuf>,
     pub(crate) nats: Option<IgnoredAny>,

@@ -69,7 +69,9 @@ impl Record {
     }
 
     pub fn read(dirs: &HostDirs) -> Result<Self, Error> {
-        let record = read_json(dirs, FILE)?
+        let advise = |error| Error::invalid(format!("{error};"), "copy it from another host");
+        let record = read_json(dirs, FILE)
+            .map_err(advise)?
             .unwrap_or_else(|| Self { is_upgraded: true, ..Self::new(BTreeMap::new()) });
         if record.version != VERSION {
             return Err(Error::invalid(

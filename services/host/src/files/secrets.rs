@@ -96,7 +96,7 @@ impl Secrets {
     }
 
     pub(crate) fn of(files: &Snapshot) -> Result<Self, Error> {
-        let mut secrets = match files.get(FILE)? {
+        let mut secrets = match files.get(FILE)?.filter(|it| !it.trim().is_empty()) {
             Some(copy) => Self::parse(copy, &files.path(FILE))?,
             None => Self { version: VERSION, ..Self::default() },
         };

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use super::Manager;
 use crate::certificates::{self, Renew};
 use crate::files::{Service, Snapshot, secrets};
+use crate::plan::View;
 use crate::{Error, plan};
 
 const INTERVAL: Duration = Duration::from_secs(3);
@@ -38,6 +39,7 @@ pub(super) async fn check_configs(manager: Arc<Manager>) -> Result<(), Error> {
         let mut delay = RECHECK_INTERVAL;
         for service in Service::ALL {
             let result = manager.checks.config(service, &manager.dirs.file(service.file())).await;
+            let result = result.and_then(|()| manager.check_identity(service));
             // A renewal or an editor was halfway.
             if manager.snapshot().await != checked {
                 break;
@@ -59,6 +61,24 @@ pub(super) async fn check_configs(manager: Arc<Manager>) -> Result<(), Error> {
 }
 
 impl Manager {
+    /// A valid file can still be that of another cluster or member.
+    fn check_identity(&self, service: Service) -> Result<(), String> {
+        let Some(View { own, .. }) = self.view() else { return Ok(()) };
+        let config = self.dirs.config(service).map_err(|error| error.to_string())?;
+        if let Some(id) = own.cluster_id.filter(|id| config.cluster_id.is_some_and(|it| it != *id))
+        {
+            return Err(format!("cluster_id is not that of this site, {id}"));
+        }
+        if service != Service::Member {
+            return Ok(());
+        }
+        if config.member_id != own.id {
+            return Err(format!("member_id is not that of this host, {}", own.id));
+        }
+        let empty = config.data_dir.filter(|it| it.is_absolute() && !it.join("member").exists());
+        empty.map_or(Ok(()), |it| Err(format!("data_dir {} holds no member's data", it.display())))
+    }
+
     pub(super) fn report_keys(&self, files: &Snapshot) {
         self.report("keys", secrets::check_key_files(files));
         let keys = secrets::key_lines(files.text("secret-keys").unwrap_or_default());

@@ -46,6 +46,13 @@ impl SeenSite<'_> {
         let mut down: Vec<_> = self.site().servers(Service::Nats).map(|(id, _)| id).collect();
         let servers = down.len();
         down.retain(|id| !running.contains(id));
+        let is_unobserved = |id: &u64| {
+            self.hosts.iter().any(|it| it.id == *id && it.status.is_none())
+                && self.cluster.members.iter().any(|it| it.member.id == *id && it.said.is_ok())
+        };
+        if !down.is_empty() && down.iter().all(is_unobserved) {
+            return subject.unknown(format!("host {} does not report on NATS", listed(&down)));
+        }
         let hosts = self.site().running_hosts().count();
         let message = format!("NATS runs on {} of {hosts} hosts", running.len());
         let advice = if !self.cluster.has_quorum {

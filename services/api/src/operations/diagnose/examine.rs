@@ -199,6 +199,11 @@ fn members(seen: &Seen) -> Vec<Finding> {
             message,
             "start the others; if they are lost, `bessemer init --recover` or `cluster recover`",
         );
+    } else if !seen.has_quorum {
+        subject.problem(
+            "the voters answer, and no leader confirms a read: nothing is accepted".to_owned(),
+            "check the members' load, the latency of their disks, and the network between them",
+        );
     } else if count == 1 {
         let message = "there is one voter: while it is down, nothing is accepted".to_owned();
         let advice = if seen.has_hosts {
@@ -542,6 +547,7 @@ mod tests {
                     "member 3 answers the leader, and not the examining member: no such host",
                 )],
             ),
+            (|seen| seen.has_quorum = false, vec![(Problem, "no leader confirms a read")]),
             (|seen| seen.members.truncate(1), vec![(Warning, "there is one voter")]),
             (|seen| seen.members.truncate(2), vec![(Warning, "2 of 2 voters answer")]),
             (

@@ -31,8 +31,7 @@ impl Api {
         requester: &Requester,
         _request: v1::GetDiagnosisRequest,
     ) -> Result<v1::Diagnosis, Failure> {
-        // The second attempt outlasts an election.
-        let has_quorum = self.try_catch_up().await || self.try_catch_up().await;
+        let is_current = self.try_catch_up().await;
         let state = self.ledger.state();
         let caches = self.image_caches();
         let members = self.list_members(requester, v1::ListMembersRequest {}).await?.members;
@@ -50,6 +49,9 @@ impl Api {
             self.wrong_clocks(),
             Inventory::collect(&caches, None)
         );
+        // A busy cluster, or one in an election, gets the whole time of a read.
+        let most_answer = members.iter().filter(|it| it.said.is_ok()).count() * 2 > members.len();
+        let has_quorum = is_current || (most_answer && self.ledger.catch_up().await.is_ok());
         hosts.retain(|host| host.state != HostState::Retired.as_str());
         let seen = Seen {
             members,

@@ -9,13 +9,11 @@ use bessemer_proto::v1;
 use bessemer_wire::quantity;
 
 use super::examine::{Finding, Seen, Subject, examples, listed};
+use crate::operations::site::FREE_BYTES_MIN;
 use crate::operations::site::inventory::Inventory;
 
 /// Less free space than this, or than a tenth, is a warning.
 const FREE_BYTES_LOW: u64 = 2 << 30;
-
-/// With less, a snapshot may stop the member.
-const FREE_BYTES_MIN: u64 = 64 << 20;
 
 pub(super) struct SeenSite<'a> {
     pub(super) cluster: &'a Seen,

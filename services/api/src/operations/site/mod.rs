@@ -25,6 +25,9 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Busy members then confirm their state once a second, and not for each command.
 const STALENESS_MAX: Duration = Duration::from_secs(1);
 
+/// With less free space, a snapshot may stop a member.
+pub(crate) const FREE_BYTES_MIN: u64 = 64 << 20;
+
 impl Api {
     /// This member's copy of the site.
     pub(crate) fn site(&self) -> Arc<Site> {
