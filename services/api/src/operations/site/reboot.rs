@@ -8,9 +8,11 @@ use bessemer_domain::{CommandBody, Invalid, State, Timestamp};
 use bessemer_proto::{message, v1};
 use bessemer_wire::Failure;
 
+use super::FREE_BYTES_MIN;
 use super::hosts::to_proto;
 use crate::operations::api::Api;
 use crate::operations::caller::{Caller, Requester};
+use crate::upstream::{hosts, members};
 
 /// Under load, some entries are always on their way.
 const LAG_MAX: u64 = 128;
@@ -35,12 +37,36 @@ impl Api {
         }
         let members = self.members().await;
         let successor = successor(&members, id)?;
+        self.check_survives(id, host, &members).await?;
         let reboot = self.begin_reboot(requester, id, host).await?;
         if members.iter().any(|it| it.id == id && it.leader) {
             self.transfer_leader(requester, v1::TransferLeaderRequest { id: successor }).await?;
         }
         response.message = self.reboot_waits_for(id, reboot).await.unwrap_or_default();
         Ok(response)
+    }
+
+    /// Refuses a host that would not come back, or whose peers are about to stop.
+    async fn check_survives(
+        &self,
+        id: u64,
+        host: &Host,
+        members: &[v1::Member],
+    ) -> Result<(), Invalid> {
+        let refuse = |reason| {
+            Invalid::new("host", &id.to_string(), format!("is not safe to reboot: {reason}"))
+        };
+        let errors = hosts::status(&self.transport, host).await.unwrap_or_default().errors;
+        if let Some((file, error)) = errors.iter().find(|(task, _)| task.ends_with(".toml")) {
+            return Err(refuse(format!("{file}: {error}")));
+        }
+        for other in members.iter().filter(|it| it.id != id && it.up == Some(true)) {
+            let status = members::status(&self.transport, &other.address).await.ok().flatten();
+            if status.and_then(|it| it.disk).is_some_and(|it| it.free_bytes < FREE_BYTES_MIN) {
+                return Err(refuse(format!("the disk of member {} is full", other.id)));
+            }
+        }
+        Ok(())
     }
 
     fn recorded_conductor(&self, id: u64) -> Option<Conductor> {
