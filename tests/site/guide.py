@@ -31,6 +31,7 @@ ENROLL = Command("bessemer node enroll {bmc:10.0.7.1} --username admin --passwor
 DOCTOR = Command("bessemer doctor")
 RESTART_AFTER_UPGRADE = Command("systemctl restart bessemer-api bessemer-image-cache bessemer-conductor")
 START_NATS_AFTER_UPGRADE = Command("bessemer cluster settings nats.url=hosts")
+REMOVE = Command("apt remove bessemer")
 PURGE = Command("apt purge bessemer")
 
 # Hosts
@@ -40,6 +41,8 @@ JOIN = Command("bessemer init --address {address:10.0.7.6} --join {token:TOKEN}"
 JOIN_WITH_FILE = Command("bessemer init --address {address:10.0.7.8} --join join.json")
 LIST_HOSTS = Command("bessemer host list")
 RETIRE = Command("bessemer host retire {id:1}")
+PREPARE_REBOOT = Command("bessemer host prepare-reboot {id:1}")
+MOVE = Command("bessemer init --address {address:10.0.8.5} --move {hosts:1=10.0.8.5,2=10.0.8.6,3=10.0.8.7}")
 REMOVE_MEMBER = Command("bessemer cluster remove {id:1}")
 FORGET_CONDUCTOR = Command("bessemer conductor forget {id:host-1}")
 

@@ -9,6 +9,8 @@ import subprocess
 import tempfile
 import time
 import tomllib
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +22,14 @@ from testbed.processes import Processes, output, run
 
 DISK_SIZE = "16G"
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "DEBIAN_FRONTEND": "noninteractive"}
+# The exit status with which systemd-nspawn asks to be started again.
+REBOOTED = 133
+CLOCK_FILE = "/etc/faketimerc"
+# Containers share the kernel's wall clock. These variables shift it by the offset in CLOCK_FILE.
+FAKETIME = (
+    "LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1 FAKETIME_CACHE_DURATION=1 FAKETIME_DISABLE_SHM=1"
+    " FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME_FORCE_MONOTONIC_FIX=0 NO_FAKE_STAT=1 FAKE_UTIME=0"
+)
 
 
 class Host:
@@ -30,6 +40,7 @@ class Host:
         self._root = self._disk / "root"
         self._namespace = network.add_host(address)
         self._pid: int | None = None
+        self._variables: list[str] = []
         run("mount", "--mkdir", "-t", "tmpfs", "-o", f"size={DISK_SIZE}", "tmpfs", self._disk)
         for name in "upper", "work":
             (self._disk / name).mkdir()
@@ -44,6 +55,10 @@ class Host:
         return int(tomllib.loads(self.etc("api.toml").read_text())["member_id"])
 
     def boot(self) -> None:
+        self.power_on()
+        self.wait_for_boot()
+
+    def power_on(self) -> None:
         network.connect(self.address)
         group = Path(tempfile.mkdtemp(prefix=self._name, dir=own_cgroup()))
         group.chmod(0o755)
@@ -53,11 +68,12 @@ class Host:
         # dnsmasq needs this capability.
         command += ["--capability=CAP_NET_ADMIN"]
         self._container = self._processes.spawn(self._name, command, {"SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"})
-        init = group / "payload/init.scope/cgroup.procs"
+        self._init = group / "payload/init.scope/cgroup.procs"
 
+    def wait_for_boot(self) -> None:
         def has_booted() -> bool:
             check(self._container.poll() is None, f"{self} did not boot:\n{self._processes.log(self._name)}")
-            if not init.exists() or not (pids := init.read_text().split()):
+            if not self._init.exists() or not (pids := self._init.read_text().split()):
                 return False
             self._pid = min(map(int, pids))
             return self.attempt("systemctl is-system-running --wait").stdout.strip() in ("running", "degraded")
@@ -72,13 +88,49 @@ class Host:
         self._container.wait(TIMEOUT)
         self._pid = None
 
+    def reboot(self) -> None:
+        # The shutdown may end this command too.
+        self.attempt("systemctl reboot")
+        check(self._container.wait(TIMEOUT) == REBOOTED, f"{self} did not reboot")
+        self.boot()
+
+    def renumber(self, address: str) -> None:
+        assert not self._pid, f"{self} is on"
+        self.address, self._namespace = address, network.add_host(address)
+
+    def install_clock(self) -> None:
+        """Makes `set_clock` apply to later commands and services. nats-server bypasses libc, and ignores it."""
+        self.shell("apt install libfaketime")
+        self.set_clock(0)
+        drop_in = self.path("/etc/systemd/system/bessemer-.service.d/clock.conf")
+        drop_in.parent.mkdir()
+        drop_in.write_text(f"[Service]\nEnvironment={FAKETIME}\n")
+        self.shell("systemctl daemon-reload")
+        self._variables = FAKETIME.split()
+
+    def set_clock(self, days_ahead: int) -> None:
+        staging = self.path(f"{CLOCK_FILE}.new")
+        staging.write_text(f"{days_ahead:+}d\n")
+        staging.replace(self.path(CLOCK_FILE))
+
+    @contextmanager
+    def full_disk(self) -> Iterator[None]:
+        self.resize_disk(str(shutil.disk_usage(self._disk).used + (32 << 20)))
+        try:
+            message = self.attempt("cat /dev/zero >ballast").stderr
+            check("No space left" in message, f"the disk of {self} is not full: {message}")
+            yield
+        finally:
+            self.resize_disk()
+            self.shell("rm ballast")
+
     def resize_disk(self, size: str = DISK_SIZE) -> None:
         run("mount", "-o", f"remount,size={size}", self._disk)
 
     def attempt(self, line: str) -> subprocess.CompletedProcess[str]:
         """Runs a shell command as root in /root."""
         assert self._pid, f"{self} is off"
-        command = ["nsenter", f"--target={self._pid}", "--all", "sh", "-c", f"cd && {line}"]
+        command = ["nsenter", f"--target={self._pid}", "--all", "env", *self._variables, "sh", "-c", f"cd && {line}"]
         start, clock = time.monotonic(), time.strftime("%T")
         result = subprocess.run(command, env=ENVIRONMENT, input="", capture_output=True, text=True, timeout=TIMEOUT)
         result.args = [f"{self}#", line]

@@ -45,13 +45,13 @@ class Lab(ExitStack):
         # It starts no services here. The machines run their agents through it.
         self._processes = Cluster(directory=Path("/run/lab"))
         self.dir = self._processes.dir
-        self._addresses = iter(network.HOSTS)
+        self.free_addresses = iter(network.HOSTS)
         self._failed: list[str] = []
         self.callback(self._finish)
 
     def new_host(self, package: Path | None = None) -> Host:
         """Boots a host at the next address, and installs the packages."""
-        host = Host(next(self._addresses), self.inputs.root, self._processes, self.inputs.logs)
+        host = Host(next(self.free_addresses), self.inputs.root, self._processes, self.inputs.logs)
         self.callback(host.save_logs)
         host.boot()
         self.install(host, package or self.inputs.package)
@@ -66,8 +66,8 @@ class Lab(ExitStack):
         host.path(f"/root/{file.name}").unlink()
         Server.agent_program = package / "bessemer-agent"
 
-    def found(self, command: guide.Command) -> Host:
-        host = self.new_host()
+    def found(self, command: guide.Command, host: Host | None = None) -> Host:
+        host = host or self.new_host()
         host.follow(command)
         self.hosts.append(host)
         return host

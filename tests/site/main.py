@@ -3,20 +3,30 @@
 import argparse
 import shutil
 import signal
+import subprocess
 import sys
 import time
 import traceback
 from functools import partial
+from pathlib import Path
 
 import artifacts
 import guide
 from isolation import run_isolated
 from lab import Inputs, Lab
-from scenarios import day_two, disaster, loss, old_site
+from scenarios import day_two, disaster, faults, loss, maintenance, old_site, returning_hosts
 from testbed.cluster import BIN
 
-WITH_HOSTS = {"day-two": day_two.run, "loss": loss.run, "upgrade": old_site.run, "disaster": disaster.run}
-SCENARIOS = ["guide", *WITH_HOSTS]
+WITH_HOSTS = {
+    "day-two": day_two.run,
+    "maintenance": maintenance.run,
+    "faults": faults.run,
+    "loss": loss.run,
+    "upgrade": old_site.run,
+    "disaster": disaster.run,
+    "returning-hosts": returning_hosts.run,
+}
+SCENARIOS = ["guide", "alerts", *WITH_HOSTS]
 
 
 def main() -> int:
@@ -42,6 +52,8 @@ def _passes(name: str) -> bool:
         for command in missing:
             print(f"in none of {', '.join(guide.PAGES)}: {command}")
         return not missing
+    if name == "alerts":
+        return subprocess.call(["promtool", "test", "rules", Path(__file__).with_name("alert-tests.yaml")]) == 0
 
     logs = artifacts.CACHE / "logs" / name
     shutil.rmtree(logs, ignore_errors=True)

@@ -1,6 +1,7 @@
 """The site's network: one bridge with no route to any other network."""
 
-from collections.abc import Iterator
+import re
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from testbed.processes import run
@@ -48,6 +49,18 @@ def slow_image_downloads() -> Iterator[None]:
         yield
     finally:
         run("nft", "delete table ip slow")
+
+
+@contextmanager
+def watch_bmcs() -> Iterator[Callable[[], set[str]]]:
+    """Yields a function that returns the addresses that have connected or sent data to a BMC."""
+    rule = "tcp dport 443 tcp flags & (syn | psh) != 0 add @clients { ip saddr }"
+    chain = f"chain input {{ type filter hook input priority 0; {rule}; }}"
+    run("nft", f"table ip bmcs {{ set clients {{ type ipv4_addr; flags dynamic; }}; {chain}; }}")
+    try:
+        yield lambda: set(re.findall(r"\d+(?:\.\d+){3}", run("nft", "list set ip bmcs clients")))
+    finally:
+        run("nft", "delete table ip bmcs")
 
 
 def _neighbours(device: str) -> list[str]:

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import logging
+import uuid
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
@@ -21,7 +22,7 @@ logging.getLogger("asyncio").setLevel(logging.ERROR)
 
 def the_stream_has_every_event(lab: Lab) -> None:
     for host in lab.hosts:
-        eventually(_compare, host)
+        eventually(check_stream, host)
 
 
 def the_stream_has_three_replicas(lab: Lab) -> None:
@@ -52,6 +53,32 @@ def subscribers_need_the_password_and_cannot_write(lab: Lab) -> None:
         check("permissions violation" in message, message)
 
 
+def stream_leader(lab: Lab) -> Host:
+    async def inspect() -> Host:
+        async with _connection(lab.hosts[-1]) as connection:
+            info = await connection.jetstream().stream_info(STREAM)
+        check(info.cluster.leader, "the stream has no leader")
+        # A server is named after its slot, which is not always its host's id.
+        (leader,) = (host for host in lab.hosts if f'"{info.cluster.leader}"' in host.etc("nats.conf").read_text())
+        return leader
+
+    return eventually(lambda: asyncio.run(inspect()))
+
+
+def write(host: Host) -> str:
+    """Adds an event to the ledger, and returns a text that only this event has."""
+    marker = uuid.uuid4().hex
+    host.shell(f"bessemer chassis create --description {marker}")
+    return marker
+
+
+def records(host: Host, markers: list[str]) -> list[Any]:
+    """Returns the records of these writes. The ledger must have each once, in this order."""
+    found = [(marker, record) for _, record in history(host) for marker in markers if marker in str(record)]
+    check_equal([marker for marker, _ in found], markers, f"acknowledged writes on {host}")
+    return [record for _, record in found]
+
+
 def history(host: Host) -> list[tuple[str, Any]]:
     """Returns the hash and the record of each event in the ledger."""
     host.shell("bessemer event export events.jsonl")
@@ -59,7 +86,7 @@ def history(host: Host) -> list[tuple[str, Any]]:
     return [(event["hash"], event["record"]) for event in map(json.loads, lines)]
 
 
-def _compare(host: Host) -> None:
+def check_stream(host: Host) -> None:
     stream, ledger = asyncio.run(_read(host)), history(host)
     missing = [(event[1]["revision"], event[1]["subject"]) for event in ledger if event not in stream]
     check(not missing, f"NATS on {host} lacks {len(missing)} of {len(ledger)} events, first {missing[:1]}")

@@ -1,6 +1,7 @@
 """Which hosts belong to the site, and what runs on them."""
 
 import json
+import re
 import time
 
 import guide
@@ -19,6 +20,12 @@ def states(host: Host) -> dict[int, str]:
 
 def cluster_id(host: Host) -> str:
     return str(host.query("cluster status")["status"]["cluster_id"])
+
+
+def node_counts(lab: Lab) -> dict[Host, int]:
+    """Returns the number of nodes that each host's conductor has."""
+    counts = {each["id"]: int(each.get("node_count", 0)) for each in lab.hosts[0].query("conductor list")}
+    return {host: counts[f"host-{host.id}"] for host in lab.hosts}
 
 
 def all_members_vote(lab: Lab) -> None:
@@ -54,6 +61,16 @@ def doctor_finds_nothing(lab: Lab) -> None:
 
     for host in lab.hosts:
         eventually(finds_nothing, host)
+
+
+def finding(host: Host, severity: str, pattern: str) -> dict[str, str]:
+    """Returns the finding of doctor with this severity whose message matches."""
+    result = host.attempt(f"{guide.DOCTOR.line()} -o json")
+    findings: list[dict[str, str]] = [each for each in json.loads(result.stdout or "[]") if each["severity"] != "ok"]
+    matches = [each for each in findings if each["severity"] == severity and re.search(pattern, each["message"], re.S)]
+    check(matches, f"doctor on {host} has no {severity} `{pattern}`: {findings} {result.stderr}")
+    check(severity != "problem" or result.returncode != 0, "doctor reports a problem, and exits with 0")
+    return matches[0]
 
 
 def check_running(host: Host) -> None:

@@ -70,8 +70,16 @@ def run(lab: Lab) -> None:
         boot.every_host_is_a_boot_proxy,
         events.the_stream_has_every_event,
         machines.the_pinned_image_has_two_copies,
+        _doctor_recommends_the_storage_settings,
         hosts.doctor_finds_nothing,
     )
+
+
+def _doctor_recommends_the_storage_settings(lab: Lab) -> None:
+    host = lab.hosts[0]
+    advice = eventually(hosts.finding, host, "warning", "lacks settings that limit")["advice"]
+    check(advice.startswith(guide.SHOW_SETTINGS.line()) and advice.count("=") == 3, f"unexpected advice: {advice}")
+    host.shell(advice)
 
 
 def _the_image_name_moves_into_the_ledger(lab: Lab) -> None:
