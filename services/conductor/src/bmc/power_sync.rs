@@ -110,7 +110,9 @@ impl Watch {
 
     async fn look(&self, id: NodeId) {
         let cluster = &self.gate.cluster;
-        let Some(node) = cluster.replica.state().node(id).cloned() else { return };
+        // The lease can end in the middle of a round.
+        let node = cluster.replica.state().node(id).filter(|_| cluster.has_lease()).cloned();
+        let Some(node) = node else { return };
         let mut seen = power_of(self, &node).await;
 
         if seen.is_ok() && is_power_change(&node, &seen) {

@@ -1,5 +1,6 @@
 //! Periodic backups. Every host makes its own, so that any one of them is enough for a restore.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
@@ -17,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use super::{INTERVAL, Manager};
 use crate::Error;
 use crate::files::record::from_json;
-use crate::files::{Access, Draft};
+use crate::files::{Access, Draft, hosts_among};
 use crate::plan::View;
 use crate::plan::backups::{self, Backup, Cleanup, timestamp};
 
@@ -35,8 +36,8 @@ const HEADER_BLOCK_BYTES: usize = 8192;
 
 pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
     let directory = manager.dirs.var().join("backups");
-    let mut newest_host = None;
     let mut verified = None;
+    let mut covered = None;
     loop {
         let view = manager.view();
         // Without a quorum, the history is unknown, and the operator needs this most.
@@ -57,20 +58,24 @@ pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
         });
         let mut result = damaged.clone().map_or(Ok(()), |(_, reason)| Err(Error::Backup(reason)));
         if let Some(view) = view {
-            // A restore retires the hosts that its backup knows, so a new host needs a new backup.
-            let highest = view.own.all().into_keys().max();
-            let has_grown = highest > *newest_host.get_or_insert(highest);
+            // A restore retires the hosts that its backup knows, so a join or move needs a new one.
+            let hosts = view.own.all();
+            let known = covered.as_ref().or_else(|| Some(&present.last()?.hosts));
+            let is_outdated =
+                known.is_some_and(|it| hosts.iter().any(|(id, at)| it.get(id) != Some(at)));
             let interval =
                 Duration::from_mins(view.site.setting(settings::BACKUP_INTERVAL).unwrap_or(0));
             if !interval.is_zero()
-                && (has_grown
+                && (is_outdated
                     || damaged.is_some()
                     || backups::is_due(&present, interval, clock::now()))
             {
                 let written = back_up(&manager, &view, &directory, present, damaged).await;
-                result = written.map(|at| verified = Some(at));
+                result = written.map(|at| {
+                    verified = Some(at);
+                    covered = Some(hosts);
+                });
             }
-            newest_host = newest_host.max(result.is_ok().then_some(highest));
         }
         let delay = if result.is_ok() { INTERVAL } else { RETRY_DELAY };
         manager.report("backup", result);
@@ -92,7 +97,10 @@ pub(super) fn list(directory: &Path, suffix: &str) -> Vec<Backup> {
         let written_at = file.metadata().ok()?.modified().ok()?;
         let header = BufReader::new(file.take(HEADER_BYTES_MAX)).lines().next()?.ok()?;
         let header: serde_json::Value = serde_json::from_str(header.trim_end()).ok()?;
-        Some(Backup { revision: header["revision"].as_u64()?, name, written_at })
+        let members: Vec<(u64, BTreeMap<String, String>)> =
+            serde_json::from_value(header["members"].clone()).ok()?;
+        let hosts = hosts_among(members.iter().filter_map(|it| Some((it.0, it.1.get("address")?))));
+        Some(Backup { revision: header["revision"].as_u64()?, name, written_at, hosts })
     };
     fs::read_dir(directory).into_iter().flatten().flatten().filter_map(read).collect()
 }

@@ -74,7 +74,6 @@ async fn visit(notice: Notice, ca_keys: &[String]) -> Option<(u64, String)> {
         (Ok(Ok(response)), _) if !response.get_ref().refusal.is_empty() => {
             response.into_inner().refusal
         }
-        (Ok(Err(status)), _) if status.code() == Code::NotFound => return None,
         (_, true) => "its manager is down, too old, or has not stopped its member".to_owned(),
         (_, false) => return None,
     };

@@ -3,6 +3,8 @@
 //! The revision orders backups. Their names begin with a time and must sort in the same order,
 //! because operators and copy jobs take the last file.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
 use bessemer_runtime::clock::TOLERANCE;
@@ -12,6 +14,7 @@ pub(crate) struct Backup {
     pub(crate) revision: u64,
     pub(crate) name: String,
     pub(crate) written_at: SystemTime,
+    pub(crate) hosts: BTreeMap<u64, IpAddr>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -71,8 +74,12 @@ mod tests {
 
     /// Backups with these times, in the order of their revisions.
     fn backups(seconds: &[u64]) -> Vec<Backup> {
-        let backup =
-            |(revision, it): (u64, &u64)| Backup { revision, name: name(*it), written_at: at(*it) };
+        let backup = |(revision, it): (u64, &u64)| Backup {
+            revision,
+            name: name(*it),
+            written_at: at(*it),
+            hosts: BTreeMap::new(),
+        };
         (1..).zip(seconds).map(backup).collect()
     }
 

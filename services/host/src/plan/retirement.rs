@@ -85,7 +85,9 @@ pub(crate) fn judge(
 ) -> Result<Notice, Refusal> {
     let notice: Notice = serde_json::from_str(text).map_err(|_| Refusal::OtherHost)?;
     let is_other_cluster = own.cluster_id.zip(notice.cluster_id).is_some_and(|it| it.0 != it.1);
-    if is_other_cluster || notice.host_id != own.id || notice.address != own.address {
+    // A restore has to guess the ids of hosts that joined or moved after its backup.
+    let is_other_id = notice.host_id != own.id && notice.restoration == known.restoration;
+    if is_other_cluster || is_other_id || notice.address != own.address {
         return Err(Refusal::OtherHost);
     }
     let key = signer(&notice_key(ca_key).ok_or(Refusal::NoProof)?);
@@ -169,6 +171,7 @@ mod tests {
                 known("", 9),
                 Some(Refusal::OtherHost),
             ),
+            ("guessed id", Notice { host_id: 7, ..notice("a") }, known("", 9), None),
             ("other site", other_site, known("", 9), Some(Refusal::OtherHost)),
         ] {
             assert_eq!(deliver(&notice, &known, &key, &key), expected, "{case}");

@@ -133,9 +133,11 @@ async fn fetch(
 fn setup(response: v1::JoinResponse, address: IpAddr) -> Result<Setup, Failure> {
     let site = response.site.unwrap_or_default();
     let own = Membership::alone(site.host_id, address).among(&site.members);
+    let mut record = Record::new(from_json(&response.rotations, "the site's response")?);
+    record.retirements.restoration = site.restoration;
     Ok(Setup {
         own: own.in_cluster(site.cluster_id.parse().ok()),
         secrets: Secrets::parse(&response.keys, "from the site".as_ref())?,
-        record: Some(Record::new(from_json(&response.rotations, "the site's response")?)),
+        record: Some(record),
     })
 }
