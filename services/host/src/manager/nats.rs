@@ -92,6 +92,10 @@ pub(super) async fn connect(manager: &Manager) -> Result<Client, Fault> {
 
 async fn probe(manager: &Manager, view: &View) -> Result<(), Fault> {
     let client = connect(manager).await?;
+    let mut stores = manager.dirs.var().join("nats").read_dir().into_iter().flatten().flatten();
+    if !stores.any(|it| it.file_name().to_string_lossy().starts_with(nats::STORE_PREFIX)) {
+        return Err(Fault::StoreRemoved);
+    }
     let mut jetstream = jetstream::new(client.clone());
     jetstream.set_timeout(TIMEOUT);
     let request = serde_json::json!({});

@@ -18,12 +18,14 @@ pub enum Fault {
     NoStream(String),
     #[error("has a replica that does not follow the stream")]
     ReplicaSilent,
+    #[error("has lost the directory of its store")]
+    StoreRemoved,
 }
 
 impl Fault {
     const fn patience(&self) -> Duration {
         Duration::from_secs(match self {
-            Self::Hung(_) => 10,
+            Self::Hung(_) | Self::StoreRemoved => 10,
             Self::ReplicaSilent => 20,
             Self::NoStream(_) => 45,
             Self::NotListening => 120,
