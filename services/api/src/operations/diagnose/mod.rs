@@ -41,7 +41,7 @@ impl Api {
             return Ok(diagnosis);
         }
         let members = join_all(members.into_iter().map(|it| self.see_member(requester, it)));
-        let (members, versions, images, mut hosts, wrong_clocks, inventory) = tokio::join!(
+        let (mut members, versions, images, mut hosts, wrong_clocks, inventory) = tokio::join!(
             members,
             self.versions(),
             self.count_images(),
@@ -52,6 +52,12 @@ impl Api {
         // A busy cluster, or one in an election, gets the whole time of a read.
         let most_answer = members.iter().filter(|it| it.said.is_ok()).count() * 2 > members.len();
         let has_quorum = is_current || (most_answer && self.ledger.catch_up().await.is_ok());
+        // One finding for each wrong clock.
+        for said in members.iter_mut().flat_map(|it| &mut it.said) {
+            if wrong_clocks.iter().any(|(id, _)| *id == said.status.member_id) {
+                said.skew = Duration::ZERO;
+            }
+        }
         hosts.retain(|host| host.state != HostState::Retired.as_str());
         let seen = Seen {
             members,
