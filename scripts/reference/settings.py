@@ -13,6 +13,7 @@ configuration files. Lists are separated by commas. A setting's default is alway
 
 KINDS = {
     "Boolean": "`true`, `false`",
+    "Bucket": "HTTP(S) URL with a bucket",
     "DeployInterface": "[deploy interface](../deploy-interfaces.md)",
     "DeployInterfaces": "list of [deploy interfaces](../deploy-interfaces.md)",
     "DownloadSource": "[download source](../images.md#download-source)",
@@ -28,6 +29,7 @@ KINDS = {
     "Network(NetworkKind::Switchport)": "[switch port setting](../networks.md#switch-service)",
     "Network(NetworkKind::Url)": "HTTP(S) URL",
     "Network(NetworkKind::Vlans)": "list of VLANs",
+    "Region": "S3 region",
     "Runbook": "name or id of a runbook",
     "Runbooks": "list of `CLASS:RUNBOOK`",
     "Url": "HTTP(S) URL",
@@ -55,6 +57,7 @@ def row(entry: str) -> list[str]:
 def values(kind: str) -> str:
     if match := re.fullmatch(r"Number\((.*), (.*)\)", kind):
         low, high = match.groups()
+        high = re.sub(r"1 << (\d+)", lambda shift: str(1 << int(shift[1])), high)
         return f"{int(low)} or more" if high == "u32::MAX" else f"{int(low)} to {int(high)}"
     if kind not in KINDS:
         raise SystemExit(f"setting kind {kind} is unknown; add it to scripts/reference/settings.py")
