@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Access, HostDirs};
 use crate::Error;
 
-const FILE: &str = "host.json";
+pub const FILE: &str = "host.json";
 const VERSION: u32 = 1;
 
 /// The site settings that `init` was given while the site was not running, by key.
@@ -43,6 +43,9 @@ pub struct Record {
 pub struct Retirements {
     /// The id of the site's latest restore or recovery; empty if there was none.
     pub restoration: String,
+    /// The earlier restorations that this host has itself replaced, by a restore or recovery.
+    #[serde(default)]
+    pub replaced: Vec<String>,
     /// The retired hosts, without those whose address a later host has taken.
     pub hosts: BTreeMap<u64, IpAddr>,
 }

@@ -109,7 +109,7 @@ impl Manager {
         }
         self.report_keys(&files);
         let mut record = self.record.lock().await;
-        record.retirements = plan::retirement::of(&view);
+        record.retirements = plan::retirement::of(&view, &record.retirements);
         let recorded = record.write(&self.dirs);
         self.report("files", result.and(recorded));
         let rotations = record.rotations.values().map(|it| it.rotation.to_string()).collect();

@@ -43,6 +43,7 @@ pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
                 address,
                 sender_id: own.id,
                 sender_address: own.address,
+                replaced: record.retirements.replaced.clone(),
                 restoration,
             };
             visits.push(visit(notice, &keys));

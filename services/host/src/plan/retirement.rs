@@ -28,6 +28,7 @@ pub(crate) struct Notice {
     pub(crate) sender_address: IpAddr,
     /// As in the sender's [`Retirements`].
     pub(crate) restoration: String,
+    pub(crate) replaced: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,19 +37,19 @@ pub(crate) enum Refusal {
     OtherHost,
     #[error("this site does not know its authority, and cannot prove the retirement")]
     NoProof,
-    #[error("it was restored or recovered itself, and takes this site for the lost one")]
+    #[error("it was restored or recovered itself, and it is unknown which site is the newer")]
     Superseded,
 }
 
-pub(crate) fn of(view: &View) -> Retirements {
+pub(crate) fn of(view: &View, before: &Retirements) -> Retirements {
     let site = &view.site;
-    let retired = site
-        .hosts
-        .iter()
-        .filter(|(_, it)| it.state == HostState::Retired && site.host_at(it.address).is_none());
+    let retired = site.hosts.iter().filter(|(_, it)| it.state == HostState::Retired);
+    // `init` may have known of a move that the restored data lacks.
+    let retired = retired.map(|(id, it)| (*id, *before.hosts.get(id).unwrap_or(&it.address)));
     Retirements {
         restoration: view.restoration.clone(),
-        hosts: retired.map(|(id, it)| (*id, it.address)).collect(),
+        replaced: before.replaced.clone(),
+        hosts: retired.filter(|(_, address)| site.host_at(*address).is_none()).collect(),
     }
 }
 
@@ -94,9 +95,10 @@ pub(crate) fn judge(
     if proofs.iter().all(|proof| hmac::verify(&key, text.as_bytes(), proof).is_err()) {
         return Err(Refusal::NoProof);
     }
-    // Lost hosts that return must not stop the site that has replaced them.
-    let is_lost = notice.restoration.is_empty() || known.hosts.contains_key(&notice.sender_id);
-    if is_lost && !known.restoration.is_empty() && known.restoration != notice.restoration {
+    // Hosts that return must not stop the site that has replaced them. Two restores of one backup
+    // have no order, so neither stops the other.
+    let is_successor = known.restoration.is_empty() || notice.replaced.contains(&known.restoration);
+    if !is_successor && known.restoration != notice.restoration {
         return Err(Refusal::Superseded);
     }
     Ok(notice)
@@ -122,6 +124,7 @@ mod tests {
             sender_id: 2,
             sender_address: [10, 0, 0, 2].into(),
             restoration: restoration.to_owned(),
+            replaced: Vec::new(),
         }
     }
 
@@ -155,6 +158,7 @@ mod tests {
         let key = rotated("");
         let known = |restoration: &str, retired| Retirements {
             restoration: restoration.to_owned(),
+            replaced: Vec::new(),
             hosts: [(retired, [10, 0, 0, 9].into())].into(),
         };
         let other_site = Notice { cluster_id: Some(Uuid::nil()), ..notice("") };
@@ -162,7 +166,13 @@ mod tests {
             ("retired", notice("a"), known("a", 9), None),
             ("recovered around", notice("a"), known("", 9), None),
             ("had retired the survivor", notice("a"), known("", 2), None),
-            ("restored over again", notice("b"), known("a", 9), None),
+            (
+                "restored over again",
+                Notice { replaced: vec!["a".into()], ..notice("b") },
+                known("a", 2),
+                None,
+            ),
+            ("restored twice", notice("b"), known("a", 9), Some(Refusal::Superseded)),
             ("the survivor", notice(""), known("a", 9), Some(Refusal::Superseded)),
             ("both recovered", notice("b"), known("a", 2), Some(Refusal::Superseded)),
             (
@@ -175,6 +185,18 @@ mod tests {
             ("other site", other_site, known("", 9), Some(Refusal::OtherHost)),
         ] {
             assert_eq!(deliver(&notice, &known, &key, &key), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn notices_go_to_the_latest_address_unless_a_host_has_taken_it() {
+        let mut view = view(2, &[], &[]);
+        view.site.hosts.get_mut(&2).unwrap().state = HostState::Retired;
+        let address = |last: u8| IpAddr::from([10, 0, 0, last]);
+        for (known, expected) in [(None, Some(2)), (Some(9), Some(9)), (Some(1), None)] {
+            let mut before = Retirements::default();
+            before.hosts.extend(known.map(|it| (2, address(it))));
+            assert_eq!(of(&view, &before).hosts.get(&2).copied(), expected.map(address));
         }
     }
 }

@@ -243,7 +243,10 @@ fn finish(
     lost: BTreeMap<u64, IpAddr>,
 ) -> Result<(), Failure> {
     let mut record = Record::read(dirs)?;
-    record.retirements.restoration = restored.restoration.to_string();
+    let own =
+        std::mem::replace(&mut record.retirements.restoration, restored.restoration.to_string());
+    let of_backup = restored.backup.restoration.map(|it| it.to_string());
+    record.retirements.replaced.extend(of_backup.into_iter().chain([own]));
     record.retirements.hosts.extend(lost);
     record.write(dirs)?;
     dirs.remove(RETIRED_FILE)?;
