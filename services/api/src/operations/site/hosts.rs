@@ -201,13 +201,17 @@ impl Api {
 
     async fn check_quorum_without(&self, id: u64) -> Result<(), Failure> {
         let others = self.members().await.into_iter().filter(|it| it.voter && it.id != id);
-        let (up, down): (Vec<_>, Vec<_>) = others.partition(|it| it.up != Some(false));
+        let site = self.site();
+        let reboots = |id| site.hosts.get(&id).is_some_and(|it| it.reboot.is_some());
+        let (up, down): (Vec<_>, Vec<_>) =
+            others.partition(|it| it.up != Some(false) && !reboots(it.id));
         let [up, down] = [up, down].map(|members| Vec::from_iter(members.iter().map(|it| it.id)));
         if down.is_empty() || up.len() > down.len() {
             return Ok(());
         }
         let message = format!(
-            "without host {id} there is no quorum, because member {} is down; start or retire that one first",
+            "without host {id} there is no quorum, because member {} is down or prepared for a \
+             reboot; bring that one back, or retire it first",
             down[0]
         );
         Err(Failure::QuorumAtRisk { up, down, message })
