@@ -160,7 +160,7 @@ impl Init {
                 Failure::from(it).hint("nothing was changed; repair the file, and repeat")
             })?;
         }
-        let has_own = dirs.file(secrets::FILE).exists();
+        let has_own = [secrets::FILE, record::FILE].iter().any(|name| dirs.file(name).exists());
         if let Some(foreign) =
             CONFIGS.map(|name| dirs.file(name)).iter().find(|it| it.exists() && !has_own)
         {
