@@ -48,7 +48,7 @@ impl SeenSite<'_> {
         down.retain(|id| !running.contains(id));
         let is_unobserved = |id: &u64| {
             self.hosts.iter().any(|it| it.id == *id && it.status.is_none())
-                && self.cluster.members.iter().any(|it| it.member.id == *id && it.said.is_ok())
+                && self.cluster.members.iter().any(|it| it.member.id == *id && it.is_there())
         };
         if !down.is_empty() && down.iter().all(is_unobserved) {
             return subject.unknown(format!("host {} does not report on NATS", listed(&down)));

@@ -67,7 +67,7 @@ pub(super) struct SeenMember {
 
 impl SeenMember {
     /// Whether it answers, the examining member or at least the leader.
-    fn is_there(&self) -> bool {
+    pub(super) fn is_there(&self) -> bool {
         self.said.is_ok() || self.member.up == Some(true)
     }
 }
