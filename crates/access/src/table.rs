@@ -188,7 +188,7 @@ mod tests {
                 ".ConductorLogService",
                 ".PythonAgentRelayService",
             ];
-            let is_status = name.ends_with("/GetPeerStatus");
+            let is_status = name.ends_with("/GetPeerStatus") || name.ends_with("/GetClock");
             assert!(is_status || services.iter().any(|its| service.ends_with(its)), "{name}");
         }
     }
