@@ -97,6 +97,10 @@ async fn what_is_served_is_what_is_documented() -> anyhow::Result<()> {
     let (of_tls, others): (BTreeSet<_>, BTreeSet<_>) =
         documented().into_iter().partition(is_of_tls);
     assert_eq!(of_tls.len(), 6, "{of_tls:?}");
+    // The tests of sites look at those of a host.
+    let (of_host, others): (BTreeSet<_>, BTreeSet<_>) =
+        others.into_iter().partition(|it| it.starts_with("bessemer_api_host_"));
+    assert_eq!(of_host.len(), 5, "{of_host:?}");
     assert_eq!(all, others);
 
     let conductor = cluster.metrics_url("conductor-0")?;

@@ -129,3 +129,35 @@ async fn an_emptied_key_file_is_reported_and_its_copy_is_kept() {
         assert_eq!(site.read(1, name), key, "{name}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn manager_program_reports_an_unusable_file_and_does_not_edit_it() {
+    let site = Site::of(0).await;
+    let good = site.read(1, "conductor.toml");
+    let bad = format!("{good}[concurrency]\ndeploy = 1\n");
+    site.write(1, "conductor.toml", &bad);
+    let start = |program, option, path| {
+        let arguments = [format!("{option}={}", site.path(path).display())];
+        super::Process::start(program, &super::binary(program), &arguments, site.home.path())
+            .unwrap()
+    };
+    let _member = start("bessemer-api", "--config", "h1/etc/api.toml");
+    let _manager = start("bessemer-host", "--dir", "h1");
+    for finding in
+        ["conductor.toml is not updated", "bessemer-conductor would not start", "the newest is"]
+    {
+        site.until(1, "doctor", finding).await;
+    }
+    assert_eq!(site.read(1, "conductor.toml"), bad);
+    site.write(1, "conductor.toml", &good);
+    site.until(1, "doctor", "1 active").await;
+    assert!(site.read(1, "conductor.toml").contains("cluster_id"));
+
+    let curl = ["-sk", &format!("https://{}:9385/metrics", site.address(1))];
+    let has_metrics = async || {
+        let text = super::said(&super::Command::new("curl").args(curl).output().await.unwrap());
+        let count = text.lines().filter(|it| it.starts_with("bessemer_api_host_")).count();
+        (count == 5 && text.contains("manager_up{host=\"1\"} 1")).then_some(()).ok_or(text)
+    };
+    bessemer_testkit::wait_for("the host's metrics", LIMIT, has_metrics).await.unwrap();
+}

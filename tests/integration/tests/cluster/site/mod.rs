@@ -1,9 +1,12 @@
 //! Sites of `bessemer init` and `serve`, on loopback. `tests/site` runs them under systemd.
 
+mod backups;
+mod clocks;
 mod credentials;
 mod events;
 mod files;
 mod loss;
+mod maintenance;
 mod returns;
 
 use std::collections::BTreeMap;
@@ -96,7 +99,9 @@ impl Site {
         let arguments =
             ["serve".to_owned(), format!("--dir={}/h{host}", self.home.path().display())];
         let name = format!("host-{host}-{}", uuid::Uuid::new_v4());
-        Process::start(&name, &binary("bessemer"), &arguments, self.home.path()).unwrap()
+        let program = [binary("bessemer").display().to_string()];
+        let arguments = [&self.clock_variables(host)[..], &program, &arguments].concat();
+        Process::start(&name, "env".as_ref(), &arguments, self.home.path()).unwrap()
     }
 
     async fn serve(&mut self, host: u8) {
@@ -128,6 +133,17 @@ impl Site {
         let token = self.must(through, "host join-token").await;
         self.init(host, &format!("--join {token}")).await.unwrap();
         self.serve(host).await;
+    }
+
+    /// Starts hosts that need each other for a quorum.
+    fn start_all(&mut self, hosts: &[u8]) {
+        for host in hosts {
+            self.hosts.insert(*host, self.start(*host));
+        }
+    }
+
+    fn write(&self, host: u8, name: &str, text: &str) {
+        std::fs::write(self.path(&format!("h{host}/etc/{name}")), text).unwrap();
     }
 
     fn kill(&mut self, host: u8) {

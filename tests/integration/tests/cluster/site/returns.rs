@@ -81,3 +81,30 @@ async fn host_is_not_retired_while_its_nodes_have_no_other_conductor() {
     assert!(!site.must(1, "host list").await.contains("retir"));
     site.must(1, "host retire 2 --force").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_hosts_stop_after_a_restore_elsewhere_and_a_rotation() {
+    let mut site = Site::of(2).await;
+    site.must(1, "cluster backup saved").await;
+    site.kill(1);
+    site.kill(2);
+    site.init(7, "--restore saved --keys h1/etc").await.unwrap();
+    site.serve(7).await;
+    site.must(7, "host rotate-authority").await;
+
+    // Without its manager, a member cannot be told.
+    let config = [format!("--config={}", site.path("h1/etc/api.toml").display())];
+    let mut member =
+        super::Process::start("member", &super::binary("bessemer-api"), &config, site.home.path())
+            .unwrap();
+    site.until(7, "doctor", &format!("retired host 1 at {} still answers", site.address(1))).await;
+    member.kill();
+
+    for (host, mut process) in [1, 2].map(|host| (host, site.start(host))) {
+        process.ended(super::LIMIT).await.unwrap();
+        assert!(site.read(host, "retired").contains(&site.address(7)));
+    }
+    site.until(7, "doctor", "1 active").await;
+    site.kill(7);
+    assert_eq!(site.start(1).ended(super::LIMIT).await.unwrap().code(), Some(2));
+}
