@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,6 +28,9 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
 const REPORTED_MAX: usize = 5;
 const HEADER_BYTES_MAX: u64 = 1 << 20;
 
+/// In place of a revision. Such a file sorts last, and so is verified and replaced.
+const NO_HEADER: u64 = u64::MAX;
+
 const COMPRESSED_VERSION: u32 = 2;
 const COMPRESSION_LEVEL: i32 = 7;
 
@@ -40,9 +44,10 @@ pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
     let mut covered = None;
     loop {
         let view = manager.view();
-        // Without a quorum, the history is unknown, and the operator needs this most.
-        let suffix = view.as_ref().map_or_else(|| ".backup".to_owned(), suffix);
-        let mut present = block_in_place(|| list(&directory, &suffix));
+        let mut present = match &view {
+            Some(view) => block_in_place(|| list(&directory, &suffix(view))),
+            None => list_without_quorum(&manager, &directory).await,
+        };
         present.sort();
         let mut damaged = None;
         if let Some(newest) = present.last().filter(|it| verified != Some(it.written_at)) {
@@ -51,6 +56,7 @@ pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
                 Err(reason) => damaged = present.pop().map(|it| (directory.join(it.name), reason)),
             }
         }
+        present.retain(|it| it.revision != NO_HEADER);
         let paths = present.iter().rev().map(|it| directory.join(&it.name).display().to_string());
         manager.status.send_modify(|status| {
             status.backups = paths.take(REPORTED_MAX).collect();
@@ -89,20 +95,36 @@ pub(super) fn suffix(view: &View) -> String {
     format!("-{}-{}.backup", view.history, view.own.id)
 }
 
-/// The backups with this suffix. A file without a readable header is not one.
+/// Those since the latest restore, or if there are none, all.
+async fn list_without_quorum(manager: &Manager, directory: &Path) -> Vec<Backup> {
+    let history = format!("-{:.8}-", manager.record.lock().await.retirements.restoration);
+    let mut all = block_in_place(|| list(directory, ".backup"));
+    if all.iter().any(|it| it.name.contains(&history)) {
+        all.retain(|it| it.name.contains(&history));
+    }
+    all
+}
+
+/// The backups with this suffix.
 pub(super) fn list(directory: &Path, suffix: &str) -> Vec<Backup> {
     let read = |entry: fs::DirEntry| {
         let name = entry.file_name().into_string().ok().filter(|it| it.ends_with(suffix))?;
         let file = File::open(entry.path()).ok()?;
         let written_at = file.metadata().ok()?.modified().ok()?;
-        let header = BufReader::new(file.take(HEADER_BYTES_MAX)).lines().next()?.ok()?;
-        let header: serde_json::Value = serde_json::from_str(header.trim_end()).ok()?;
-        let members: Vec<(u64, BTreeMap<String, String>)> =
-            serde_json::from_value(header["members"].clone()).ok()?;
-        let hosts = hosts_among(members.iter().filter_map(|it| Some((it.0, it.1.get("address")?))));
-        Some(Backup { revision: header["revision"].as_u64()?, name, written_at, hosts })
+        let (revision, hosts) = read_header(file).unwrap_or_else(|| (NO_HEADER, BTreeMap::new()));
+        Some(Backup { revision, name, written_at, hosts })
     };
     fs::read_dir(directory).into_iter().flatten().flatten().filter_map(read).collect()
+}
+
+/// A backup's revision and hosts.
+fn read_header(file: File) -> Option<(u64, BTreeMap<u64, IpAddr>)> {
+    let header = BufReader::new(file.take(HEADER_BYTES_MAX)).lines().next()?.ok()?;
+    let header: serde_json::Value = serde_json::from_str(header.trim_end()).ok()?;
+    let members: Vec<(u64, BTreeMap<String, String>)> =
+        serde_json::from_value(header["members"].clone()).ok()?;
+    let hosts = hosts_among(members.iter().filter_map(|it| Some((it.0, it.1.get("address")?))));
+    Some((header["revision"].as_u64()?, hosts))
 }
 
 /// Returns the time of the new backup.

@@ -67,10 +67,16 @@ async fn doctor_lists_backups_without_a_quorum() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_backup_is_replaced() {
+    for length in [0, 8300] {
+        assert_replaced_after_cut(length).await;
+    }
+}
+
+async fn assert_replaced_after_cut(length: u64) {
     let site = Site::of(1).await;
     site.until(1, "doctor", "the newest is").await;
     let path = site.path("h1/var/backups").read_dir().unwrap().next().unwrap().unwrap().path();
-    std::fs::File::options().write(true).open(&path).unwrap().set_len(8300).unwrap();
+    std::fs::File::options().write(true).open(&path).unwrap().set_len(length).unwrap();
     let is_replaced =
         async || path.with_extension("damaged").metadata().map_err(|it| it.to_string());
     bessemer_testkit::wait_for("the new backup", super::LIMIT, is_replaced).await.unwrap();
