@@ -89,6 +89,10 @@ impl Init {
         }
         lost.remove(&id);
         check_down(&lost)?;
+        // A live host may have taken a retired host's address after the backup.
+        let reused =
+            site.hosts.iter().filter(|(_, it)| it.state == HostState::Retired && is_given(it));
+        check_down(&reused.map(|(id, it)| (*id, it.address)).collect())?;
 
         self.check_keys(&state, &given)?;
         let mut secrets = given;
