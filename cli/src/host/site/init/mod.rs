@@ -190,7 +190,7 @@ impl Init {
                 "to change addresses, run `init --address IP --move ID=IP,...` on every host"
             };
             return Err(Failure::refused(format!(
-                "this host was set up as {} in {}",
+                "this host was set up as {} in {}, and its address cannot change without --move",
                 own.address,
                 dirs.etc().display()
             ))
