@@ -76,10 +76,15 @@ async fn init_sets_up_a_secure_site_that_grows_to_three_members() {
         .unwrap();
     }
 
-    // The manager writes this file last when the site has grown.
+    // The manager writes these files last when the site has grown.
     wait_for("the first host's manager", LIMIT, async || {
-        let config = fs::read_to_string(home.join("h1/etc/nats.conf")).unwrap_or_default();
-        config.contains(&address(3)).then_some(()).ok_or_else(|| hosts[0].last_words())
+        let read = |name| fs::read_to_string(home.join("h1/etc").join(name)).unwrap_or_default();
+        let texts = ["nats.conf", "conductor.toml", "prometheus-targets.json"].map(read);
+        texts
+            .iter()
+            .all(|it| it.contains(&address(3)))
+            .then_some(())
+            .ok_or_else(|| hosts[0].last_words())
     })
     .await
     .unwrap();
