@@ -5,19 +5,24 @@ use bessemer_simulation::Sabotage;
 use bessemer_simulation::search::{Coverage, Sequence};
 
 /// `./scripts/simulate search` runs more.
-const SEEDS: u64 = 20;
+const MIN_SEEDS: u64 = 20;
+/// A new command changes every sequence, and so the first seed that reaches a rare event.
+const MAX_SEEDS: u64 = 100;
 
 #[test]
 fn search_reaches_every_command_and_breaks_no_invariant() {
     let mut coverage = Coverage::default();
-    for seed in 0..SEEDS {
+    for seed in 0..MAX_SEEDS {
         if let Err(counterexample) = Sequence::new(seed).check(&mut coverage) {
             panic!("{counterexample}");
         }
+        // The ends of rare steps need more seeds.
+        let mut required = coverage.unreached().into_iter().filter(|it| !it.0.starts_with("steps"));
+        if seed + 1 >= MIN_SEEDS && required.all(|(_, names)| names.is_empty()) {
+            return;
+        }
     }
-    // The ends of rare steps need more seeds.
-    let mut required = coverage.unreached().into_iter().filter(|it| !it.0.starts_with("steps"));
-    assert!(required.all(|(_, names)| names.is_empty()), "{coverage}");
+    panic!("{coverage}");
 }
 
 #[test]
