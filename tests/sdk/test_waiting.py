@@ -1,8 +1,11 @@
 """Goals, and waiting for them with and without WatchNodes."""
 
+import json
 import unittest
 import uuid
 from unittest.mock import patch
+
+from testbed.cluster import REPOSITORY
 
 from bessemer import NodeFailed, Refused, goals
 from bessemer.v1.node_pb2 import POWER_STATE_ON, Node
@@ -53,6 +56,11 @@ class Goals(unittest.TestCase):
                 else:
                     self.assertIs(goal(given), expected)
 
+    def test_state_accepts_the_states_of_the_event_schema(self):
+        schema = json.loads((REPOSITORY / "docs/schemas/events-v1.json").read_text())
+        states = [it["const"] for it in schema["$defs"]["ProvisionState"]["oneOf"] if "const" in it]
+        self.assertCountEqual(goals._STATES, states)
+
 
 class Waiting(ClientCase):
     def setUp(self):
@@ -63,6 +71,9 @@ class Waiting(ClientCase):
         self.member.on("WatchNodes", WatchNodesResponse(), WatchNodesResponse(nodes=[ACTIVE]), hang)
         self.assertEqual(self.client.wait_for_state("one", "active", SECONDS), ACTIVE)
         self.assertEqual([it.node for calls in self.member.requests.values() for it in calls], ["one", ID])
+
+    def test_wait_rejects_an_unknown_state(self):
+        self.assertRaisesRegex(ValueError, "'Active'.* active,", self.client.wait_for_state, "one", "Active", 0)
 
     def test_wait_ignores_an_older_version(self):
         self.member.on("WatchNodes", *(WatchNodesResponse(nodes=[it]) for it in (node("active"), ACTIVE)), hang)

@@ -12,14 +12,25 @@ Goal: TypeAlias = Callable[[Node], bool]
 
 _POWER_FAULTS = ("power failure", "rescue abort failure")
 _STABLE_STATES = ("enroll", "manageable", "available", "active", "rescue")
+_STATES = (
+    *_STABLE_STATES,
+    *("verifying", "adopting", "adopt failed", "deleting", "error"),
+    *("inspecting", "inspect wait", "inspect failed"),
+    *("cleaning", "clean wait", "clean hold", "clean failed"),
+    *("deploying", "wait call-back", "deploy hold", "deploy failed"),
+    *("rescuing", "rescue wait", "rescue failed", "unrescuing", "unrescue failed"),
+    *("servicing", "service wait", "service hold", "service failed"),
+)
 
 
 def state(name: str, *, is_requested: bool = True) -> Goal:
-    """The node is in this provision state.
+    """The node is in this provision state. An unknown name raises `ValueError`.
 
     With `is_requested=False`, the request may be yet to come, so a node that is idle in another
     state has failed only if it has an error.
     """
+    if name not in _STATES:
+        raise ValueError(f"{name!r} is not a provision state; expected one of: {', '.join(sorted(_STATES))}")
 
     @_operations.follows(_operations.is_provisioning)
     def goal(node: Node) -> bool:
