@@ -17,10 +17,11 @@ def generate(cluster: Cluster, output: Path) -> None:
     key = cluster.write("url-key", secrets.token_hex(32) + "\n")
     # Logs and events mask signatures. The cache advertises a recording server, to which the agent then sends the URL.
     with origin(), web.serve(RECORDER, {}) as requested:
-        cluster.start("api")
+        # The cluster's time determines when the URL expires.
+        future = clock.shifted("+100y")
+        cluster.start("api", future)
         cluster.start("image-cache", url_key_files=[key], advertised_url=url(RECORDER))
-        # The conductor's clock determines when the URL expires.
-        cluster.start("conductor", clock.shifted("+100y"), signed_urls={"key_file": key})
+        cluster.start("conductor", future, signed_urls={"key_file": key})
         disk = f"disk_bytes={32 * MIB}"
         options = ("--driver", "fake", "--driver-info", disk, "--automated-clean", "false")
         cluster.cli("node", "create", "--name", "signed", "--port", "52:54:00:00:02:01", *options)
