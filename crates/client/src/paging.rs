@@ -2,7 +2,7 @@
 
 use bessemer_proto::v1::{ListNodesRequest, Node, NodeFilter};
 
-use crate::{Client, Error};
+use crate::{Client, Error, Refusal};
 
 /// The largest page that the API returns.
 pub const PAGE_SIZE: u32 = 1000;
@@ -31,7 +31,8 @@ impl Client {
     /// All nodes that match the filter.
     ///
     /// # Errors
-    /// [`Error`] if a page was refused, or no member responded in time.
+    /// [`Error`] if a page was refused, if no member responded in time, or if the member is too old
+    /// for the filter's selector.
     pub async fn all_nodes(&self, filter: &NodeFilter) -> Result<Vec<Node>, Error> {
         pages(|page_token| async move {
             let request = ListNodesRequest {
@@ -41,6 +42,9 @@ impl Client {
                 ..Default::default()
             };
             let mut page = self.list_nodes(request).await?;
+            if !filter.selector.is_empty() && !page.selector_applied {
+                return Err(selector_ignored());
+            }
             // A member of version 0.2.0 ignores this field of the filter.
             page.nodes.retain(|node| {
                 let is_free = node.status.as_ref().is_none_or(|it| it.allocation_id.is_empty());
@@ -50,4 +54,13 @@ impl Client {
         })
         .await
     }
+}
+
+fn selector_ignored() -> Error {
+    Error::Refused(Box::new(Refusal {
+        code: tonic::Code::FailedPrecondition,
+        reason: "NOT_YET_SUPPORTED".to_owned(),
+        message: "the member does not support this selector; upgrade all members".to_owned(),
+        metadata: [("field".to_owned(), "filter.selector".to_owned())].into(),
+    }))
 }

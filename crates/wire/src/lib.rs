@@ -16,6 +16,7 @@ pub mod deployment;
 pub mod erasure;
 pub mod event;
 mod failure;
+pub mod filter;
 pub mod firmware;
 pub mod format_version;
 pub mod inspection_rule;

@@ -1,7 +1,9 @@
 //! `node list` and `node show`.
 
 use bessemer_domain::model::node::HardwareType;
+use bessemer_domain::model::selector::Selector;
 use bessemer_proto::v1::{GetNodeHealthRequest, GetNodeRequest, NodeFilter};
+use bessemer_wire::filter::with_selector;
 
 use super::columns::NODES;
 use crate::failure::Failure;
@@ -61,6 +63,9 @@ pub(crate) struct List {
     /// Filter by trait; repeatable.
     #[arg(long = "trait", value_name = "TRAIT")]
     traits: Vec<String>,
+    /// Filter by a selector, such as `extra.rack in (r1,r2),trait!=CUSTOM_GPU`.
+    #[arg(long, value_name = "SELECTOR")]
+    select: Option<Selector>,
 }
 
 impl List {
@@ -84,7 +89,9 @@ impl List {
             failed: self.failed,
             fault: self.fault,
             traits: self.traits,
+            selector: String::new(),
         };
+        let filter = with_selector(filter, self.select.unwrap_or_default());
         session.format.list(&session.client.all_nodes(&filter).await?, &NODES)
     }
 }

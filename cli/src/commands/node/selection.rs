@@ -1,13 +1,13 @@
 //! Which nodes a command is about: names, ranges of names, or all that match.
 
 use std::collections::HashSet;
-use std::str::FromStr;
 
+use bessemer_domain::model::selector::{Field, Selector};
 use bessemer_proto::v1::{GetNodeRequest, Node, NodeFilter};
+use bessemer_wire::filter;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::range::{NAMES_MAX, NodeRange};
-use crate::arguments::KeyValue;
 use crate::failure::Failure;
 use crate::output::escaped;
 use crate::session::Session;
@@ -27,11 +27,10 @@ pub(crate) struct Selection {
     /// Names or ids. `rack1-n[01-40]` and `n[1,3,7-9]` stand for several
     #[arg(value_name = "NODE", required_unless_present = "select")]
     nodes: Vec<NodeRange>,
-    /// Select nodes by filter instead, such as `state=available,trait=CUSTOM_GPU`. A repeated `state` matches any of its
-    /// values, a repeated `trait` requires all; other keys cannot be repeated. An order that
-    /// deploys, or that selects by `state`, skips allocated nodes unless `allocated=true` or
-    /// `allocated=any`.
-    #[arg(long, value_name = "KEY=VALUE,…", conflicts_with = "nodes")]
+    /// Select nodes instead, as in `state=available,trait!=CUSTOM_GPU,extra.rack in (r1,r2)`. An
+    /// order that deploys, or that selects by `state`, skips allocated nodes unless
+    /// `allocated=true` or `allocated=any`.
+    #[arg(long, value_name = "SELECTOR", conflicts_with = "nodes")]
     select: Option<Selector>,
     /// Change nothing. List the selected nodes or, for a destructive verb, preview it on each.
     #[arg(long)]
@@ -69,7 +68,7 @@ impl Selection {
     /// Whether an order must skip allocated nodes, because the selector does not mention them.
     pub(crate) fn skips_allocated(&self, deploys: bool) -> bool {
         self.select.as_ref().is_some_and(|it| {
-            !it.mentions_allocations && (deploys || !it.filter.provision_states.is_empty())
+            !it.mentions(Field::Allocated) && (deploys || it.mentions(Field::State))
         })
     }
 
@@ -79,8 +78,9 @@ impl Selection {
         session: &Session,
         skips_allocated: bool,
     ) -> Result<Meant, Failure> {
-        if let Some(Selector { filter, .. }) = &self.select {
-            let nodes = session.client.all_nodes(filter).await?;
+        if let Some(selector) = &self.select {
+            let filter = filter::with_selector(NodeFilter::default(), selector.clone());
+            let nodes = session.client.all_nodes(&filter).await?;
             if nodes.is_empty() {
                 return Err(Failure::refused("no node matches --select")
                     .hint("`bessemer node list` shows what there is"));
@@ -142,98 +142,5 @@ impl Meant {
             session.client.get_node(request).await.map_err(Failure::from)
         });
         reading.buffered(REQUESTS_MAX).try_collect().await
-    }
-}
-
-/// Keys that may be given several times.
-const REPEATABLE: [&str; 2] = ["state", "trait"];
-
-/// `KEY=VALUE,…`, all of which must hold.
-#[derive(Debug, Clone, PartialEq)]
-struct Selector {
-    filter: NodeFilter,
-    mentions_allocations: bool,
-}
-
-impl FromStr for Selector {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let mut filter = NodeFilter::default();
-        let mut seen = HashSet::new();
-        for pair in text.split(',') {
-            let (key, value) =
-                KeyValue::split(pair).map_err(|error| format!("`{pair}` {error}"))?;
-            // The API takes an empty text for no filter: a variable that is not set would mean every node.
-            if value.is_empty() {
-                return Err(format!("`{pair}` has no value"));
-            }
-            if !seen.insert(key) && !REPEATABLE.contains(&key) {
-                return Err(format!("`{key}` is there twice; a node has one of it"));
-            }
-            let text = || value.to_owned();
-            let flag = || match value {
-                "true" => Ok(Some(true)),
-                "false" => Ok(Some(false)),
-                _ => Err(format!("`{pair}`: {key} is true or false")),
-            };
-            match key {
-                "state" => filter.provision_states.push(text()),
-                "trait" => filter.traits.push(text()),
-                "driver" => filter.driver = text(),
-                "resource_class" => filter.resource_class = text(),
-                "conductor_group" => filter.conductor_group = text(),
-                "conductor" => filter.conductor = text(),
-                "owner" => filter.owner = text(),
-                "lessee" => filter.lessee = text(),
-                "shard" => filter.shard = text(),
-                "parent_node" => filter.parent_node = text(),
-                "chassis" => filter.chassis_id = text(),
-                "fault" => filter.fault = text(),
-                "maintenance" => filter.maintenance = flag()?,
-                "protected" => filter.protected = flag()?,
-                "retired" => filter.retired = flag()?,
-                "failed" => filter.failed = flag()?,
-                "allocated" if value == "any" => {}
-                "allocated" => filter.allocated = flag().map_err(|error| error + ", or any")?,
-                _ => {
-                    return Err(format!(
-                        "`{key}` is not one of: state, driver, resource_class, trait, conductor_group, conductor, owner, \
-                         lessee, shard, parent_node, chassis, fault, maintenance, protected, retired, allocated, \
-                         failed"
-                    ));
-                }
-            }
-        }
-        Ok(Self { filter, mentions_allocations: seen.contains("allocated") })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_selector_is_a_filter() {
-        let Selector { filter, .. } =
-            "state=available,state=active,trait=CUSTOM_GPU,maintenance=false,owner=ops"
-                .parse()
-                .unwrap();
-        assert_eq!(filter.provision_states, ["available", "active"]);
-        assert_eq!(filter.traits, ["CUSTOM_GPU"]);
-        assert_eq!(filter.maintenance, Some(false));
-        assert_eq!(filter.owner, "ops");
-        let cases = [
-            ("state", "KEY=VALUE"),
-            ("", "KEY=VALUE"),
-            ("colour=red", "`colour` is not one of: state"),
-            ("retired=maybe", "retired is true or false"),
-            ("state=active,owner=", "`owner=` has no value"),
-            ("owner=a,owner=b", "`owner` is there twice"),
-        ];
-        for (text, wrong) in cases {
-            let said = text.parse::<Selector>().unwrap_err();
-            assert!(said.contains(wrong), "{text}: {said}");
-        }
     }
 }

@@ -27,6 +27,7 @@ pub mod resource;
 mod revision;
 pub mod rollout;
 pub mod secret;
+pub mod selector;
 pub mod site;
 pub mod survey;
 pub mod template;

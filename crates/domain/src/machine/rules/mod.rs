@@ -15,6 +15,7 @@ pub mod network;
 pub mod power;
 pub(crate) mod previewed_work;
 pub mod rollout;
+mod selector;
 pub(crate) mod sources;
 pub mod system;
 pub mod tenancy;

@@ -1,14 +1,13 @@
 //! Pages of nodes.
 
-use std::collections::BTreeSet;
-
 use bessemer_access::Who;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{Fault, Node, ProvisionState, Trait};
+use bessemer_domain::model::node::Node;
+use bessemer_domain::model::selector::Selector;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_secrets::has_unsealed;
-use bessemer_wire::Failure;
+use bessemer_wire::{Failure, filter};
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::{page, project};
@@ -32,7 +31,13 @@ impl Api {
         let (nodes, next_page_token, revision) =
             page::fill_at(&state, &request.page_token, nodes, size);
         let history_id = history_id(&state);
-        Ok(v1::ListNodesResponse { nodes, next_page_token, revision, history_id })
+        Ok(v1::ListNodesResponse {
+            nodes,
+            next_page_token,
+            revision,
+            history_id,
+            selector_applied: filter.has_selector,
+        })
     }
 
     pub(crate) fn listed(
@@ -54,59 +59,21 @@ impl Api {
     }
 }
 
-/// Which nodes are wanted.
+/// A request's filter, with its fields added to its selector.
 pub(super) struct Filter {
-    provision_states: Vec<ProvisionState>,
-    parent_node: Option<NodeId>,
-    traits: BTreeSet<Trait>,
-    wanted: v1::NodeFilter,
+    selector: Selector,
+    pub(super) has_selector: bool,
 }
 
 impl Filter {
     pub(super) fn try_new(wanted: v1::NodeFilter) -> Result<Self, Invalid> {
-        let states = wanted.provision_states.iter().map(|state| state.parse());
-        let provision_states = states.collect::<Result<_, Invalid>>().map_err(|invalid| {
-            Invalid { field: "filter.provision_states".to_owned(), ..invalid }
-        })?;
-        let parent_node = match wanted.parent_node.as_str() {
-            "" => None,
-            id => Some(id.parse().map_err(|invalid: Invalid| Invalid {
-                field: "filter.parent_node".to_owned(),
-                ..invalid
-            })?),
-        };
-        let traits = wanted.traits.iter().map(|name| name.parse());
-        let traits =
-            traits.collect::<Result<_, Invalid>>().map_err(|invalid| invalid.under("filter"))?;
-        Ok(Self { provision_states, parent_node, traits, wanted })
+        let has_selector = !wanted.selector.is_empty();
+        let selector = filter::to_selector(wanted).map_err(|it| it.under("filter"))?;
+        Ok(Self { selector, has_selector })
     }
 
     pub(super) fn matches(&self, state: &State, node: &Node) -> bool {
-        let wanted = &self.wanted;
-        let is = |wanted: &str, actual: &str| wanted.is_empty() || wanted == actual;
-        let in_states = self.provision_states.is_empty()
-            || self.provision_states.contains(&node.provision.state);
-        in_states
-            && is(&wanted.driver, &node.spec.driver)
-            && is(&wanted.resource_class, &node.spec.resource_class)
-            && is(&wanted.conductor_group, &node.spec.conductor_group)
-            && is(&wanted.owner, &node.spec.owner)
-            && is(&wanted.lessee, &node.spec.lessee)
-            && is(&wanted.shard, &node.spec.shard)
-            && is(&wanted.fault, node.fault.map_or("", Fault::as_str))
-            && self.parent_node.is_none_or(|parent| node.spec.parent_node == Some(parent))
-            && is(
-                &wanted.chassis_id,
-                &node.spec.chassis.map(|it| it.to_string()).unwrap_or_default(),
-            )
-            && wanted.protected.is_none_or(|wanted| wanted == node.spec.protected.is_some())
-            && wanted.retired.is_none_or(|wanted| wanted == node.spec.retired.is_some())
-            && wanted.allocated.is_none_or(|wanted| wanted == node.allocation.is_some())
-            && wanted.failed.is_none_or(|wanted| wanted == node.has_failed())
-            && self.traits.is_subset(&node.spec.traits)
-            && wanted.maintenance.is_none_or(|wanted| wanted == node.maintenance.is_some())
-            && (wanted.conductor.is_empty()
-                || state.owner(node).is_some_and(|owner| owner.as_str() == wanted.conductor))
+        state.selects(&self.selector, node)
     }
 }
 

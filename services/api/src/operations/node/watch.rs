@@ -231,6 +231,7 @@ impl Watcher {
             self.sent = self.state.tip().revision;
         }
         part.revision = self.sent.0;
+        part.selector_applied = self.filter.has_selector;
         part.history_id = history_id(&self.state);
         part
     }
