@@ -2,8 +2,20 @@
 
 from .async_client import AsyncClient
 from .cache import AsyncNodeCache, NodeCache
+from .chain import ChainVerifier, Checkpoint, Verified
 from .client import Client
-from .errors import ClientClosed, DeploymentWarning, NodeFailed, Refused, TimedOut, Unreachable
+from .errors import (
+    CannotVerify,
+    ClientClosed,
+    DeploymentWarning,
+    HistoryBroken,
+    HistoryIncomplete,
+    NodeFailed,
+    Refused,
+    TimedOut,
+    Unreachable,
+    VerificationError,
+)
 from .options import CallOptions
 from .streams import AsyncDuplexStream, AsyncStream, DuplexStream, Stream
 
@@ -13,14 +25,21 @@ __all__ = [
     "AsyncNodeCache",
     "AsyncStream",
     "CallOptions",
+    "CannotVerify",
+    "ChainVerifier",
+    "Checkpoint",
     "Client",
     "ClientClosed",
     "DeploymentWarning",
     "DuplexStream",
+    "HistoryBroken",
+    "HistoryIncomplete",
     "NodeCache",
     "NodeFailed",
     "Refused",
     "Stream",
     "TimedOut",
     "Unreachable",
+    "VerificationError",
+    "Verified",
 ]

@@ -6,12 +6,13 @@ from os import PathLike
 import grpc
 from typing_extensions import Self, Unpack
 
-from ._core import events, upload, wait
+from ._core import events, history, upload, wait
 from ._core.aio import AsyncioTransport
 from ._core.caller import Caller
 from ._core.informer import ChangeHandler, Informer
 from ._core.members import Members
 from .cache import AsyncNodeCache
+from .chain import Checkpoint, Verified
 from .goals import Goal
 from .options import CallOptions, Metadata
 from .streams import AsyncStream
@@ -48,6 +49,14 @@ class AsyncClient(AsyncServices):
     ) -> AsyncStream[Event]:
         """Returns the events after a revision, each once and in order, across member failures."""
         return AsyncStream(await events.watch(self._caller, after_revision, node, types, options))
+
+    async def verify_history(self, after: Checkpoint | None = None, **options: Unpack[CallOptions]) -> Verified:
+        """Verifies the hash chain from a checkpoint to the cluster's current revision."""
+        return await history.verify(self._caller.for_operation(options), after)
+
+    async def history_tip(self, **options: Unpack[CallOptions]) -> Checkpoint:
+        """Returns the newest event's hash and revision, unverified, for `ChainVerifier.finish`."""
+        return await history.read_tip(self._caller.for_operation(options))
 
     async def wait_for_state(
         self, node: str | Node, state: str, limit_seconds: float = 3600, **options: Unpack[CallOptions]

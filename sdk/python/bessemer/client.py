@@ -6,11 +6,12 @@ from os import PathLike
 import grpc
 from typing_extensions import Self, Unpack
 
-from ._core import events, members, resume, upload, wait
+from ._core import events, history, members, resume, upload, wait
 from ._core.blocking import BlockingTransport, run
 from ._core.caller import Caller
 from ._core.informer import ChangeHandler, Informer
 from .cache import NodeCache
+from .chain import Checkpoint, Verified
 from .errors import NodeFailed
 from .goals import Goal
 from .members import Members as _Members
@@ -101,6 +102,18 @@ class Client(Services):
         `node` (a UUID or name) and `types` filter the events.
         """
         return Stream(run(events.watch(self._caller, after_revision, node, types, options)))
+
+    def verify_history(self, after: Checkpoint | None = None, **options: Unpack[CallOptions]) -> Verified:
+        """Verifies the hash chain from a checkpoint to the cluster's current revision.
+
+        Without `after`, it starts at the first retained event. Raises `HistoryBroken`,
+        `HistoryIncomplete`, or `CannotVerify` if the caller may not read the complete records.
+        """
+        return run(history.verify(self._caller.for_operation(options), after))
+
+    def history_tip(self, **options: Unpack[CallOptions]) -> Checkpoint:
+        """Returns the newest event's hash and revision, unverified, for `ChainVerifier.finish`."""
+        return run(history.read_tip(self._caller.for_operation(options)))
 
     def wait_for_state(
         self, node: str | Node, state: str, limit_seconds: float = 3600, **options: Unpack[CallOptions]

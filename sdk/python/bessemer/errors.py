@@ -42,5 +42,29 @@ class NodeFailed(Exception):
         self.node = node
 
 
+class VerificationError(Exception):
+    """The hash chain was not verified at `revision`. `reason` is stable, such as `GAP`."""
+
+    def __init__(self, reason: str, revision: int, message: str):
+        super().__init__(reason, revision, message)
+        self.reason = reason
+        self.revision = revision
+
+    def __str__(self) -> str:
+        return f"revision {self.revision}: {self.args[2]}"
+
+
+class HistoryBroken(VerificationError):
+    """The events contradict their hashes, each other or a checkpoint."""
+
+
+class HistoryIncomplete(VerificationError):
+    """An event or its record is unavailable, so the later ones are not verified."""
+
+
+class CannotVerify(VerificationError):
+    """The caller may not read the complete records. This is no evidence of a broken history."""
+
+
 class DeploymentWarning(UserWarning):
     """A deployment was accepted, but the node or rollout has an entry in `status.warnings`."""
