@@ -12,6 +12,7 @@ STEPS = """\
 A failed step has one of these reasons, in its event and in the node's `failure_reason`. Requests for images fail with
 those of the image cache, too."""
 REASONS = "crates/domain/src/model/reason.rs"
+SHORTAGE = "crates/wire/src/failure/shortage.rs"
 CODES = "crates/wire/src/failure/code.rs"
 IMAGE_SOURCES = (
     "crates/image/src/disk/error.rs",
@@ -23,7 +24,9 @@ IMAGE_SOURCES = (
 
 def page() -> list[str]:
     rows = []
-    for above, reason, status in re.findall(r'((?: +///.*\n)*) +\w+ = "(\w+)", (\w+);', read(CODES)):
+    found = re.findall(r'((?: +///.*\n)*) +\w+ = "(\w+)", (\w+);', read(CODES))
+    found += re.findall(r'((?:///.*\n)+)const .* = \("(\w+)", Code::(\w+)\);', read(SHORTAGE))
+    for above, reason, status in found:
         meaning, _, remedy = doc(above).partition(" Remedy: ")
         if not remedy:
             raise SystemExit(f"{CODES}: the doc comment of {reason} needs a paragraph `Remedy: ...`")

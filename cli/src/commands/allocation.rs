@@ -1,13 +1,17 @@
-//! `bessemer allocation`: machines for those who say what it has to have, and not which it is.
+//! `bessemer allocation`: reserves nodes by their characteristics.
 
-use bessemer_client::{PAGE_SIZE, pages};
+use bessemer_client::{Error, PAGE_SIZE, pages};
+use bessemer_domain::model::selector::{NodeKey, Selector};
 use bessemer_proto::v1::{
-    Allocation, AllocationSpec, AllocationStatus, CreateAllocationRequest, DeleteAllocationRequest,
-    GetAllocationRequest, ListAllocationsRequest,
+    AllocateNodesRequest, Allocation, AllocationGroup, AllocationSpec, AllocationStatus,
+    CreateAllocationRequest, DeleteAllocationRequest, GetAllocationRequest, ListAllocationsRequest,
+    RenewAllocationsRequest,
 };
+use bessemer_wire::ErrorCode;
 use clap::Subcommand;
+use clap::builder::NonEmptyStringValueParser;
 
-use crate::arguments::{KeyValue, Mutation, object};
+use crate::arguments::{KeyValue, Mutation, duration, object};
 use crate::failure::Failure;
 use crate::output::{Column, View, quantity};
 use crate::session::Session;
@@ -27,6 +31,8 @@ const ALLOCATIONS: View<Allocation> = View {
                 quantity::age(it.metadata.as_ref().and_then(|data| data.created_at.as_ref()), now)
             },
         },
+        Column { title: "GROUP", wide: true, cell: |it, _| group(it).name },
+        Column { title: "EXPIRES", wide: true, cell: |it, _| expiry(it) },
         Column { title: "ERROR", wide: false, cell: |it, _| status(it).last_error },
     ],
     name: label,
@@ -41,6 +47,11 @@ const ALLOCATIONS: View<Allocation> = View {
             ("Traits", spec(it).traits.join(", ")),
             ("Candidate nodes", spec(it).candidate_nodes.join("\n")),
             ("Owner", spec(it).owner),
+            ("Group", group(it).name),
+            ("Selector", group(it).selector),
+            ("Same", group(it).same),
+            ("Spread", group(it).spread),
+            ("Expires", expiry(it)),
         ]
     },
 };
@@ -51,6 +62,19 @@ fn spec(allocation: &Allocation) -> AllocationSpec {
 
 fn status(allocation: &Allocation) -> AllocationStatus {
     allocation.status.clone().unwrap_or_default()
+}
+
+fn group(allocation: &Allocation) -> AllocationGroup {
+    status(allocation).group.unwrap_or_default()
+}
+
+fn expiry(allocation: &Allocation) -> String {
+    status(allocation).expires_at.map(|at| quantity::instant(Some(&at))).unwrap_or_default()
+}
+
+/// The cluster checks the range.
+fn ttl_seconds(text: &str) -> Result<u32, String> {
+    Ok(duration(text)?.as_secs().try_into().unwrap_or(u32::MAX))
 }
 
 fn id(allocation: &Allocation) -> String {
@@ -69,8 +93,10 @@ fn label(allocation: &Allocation) -> String {
 /// What can be asked of allocations.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AllocationCommand {
-    /// Allocate a matching node.
-    Create(Create),
+    /// Allocate a matching node, or a group of nodes: all of them, or none.
+    Create(Box<Create>),
+    /// Postpone the expiry of allocations.
+    Renew(Renew),
     /// List allocations
     List(List),
     /// Show one entry.
@@ -83,7 +109,7 @@ pub(crate) enum AllocationCommand {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
     /// The resource class that the node must have
-    #[arg(long, required_unless_present = "node", default_value = "", hide_default_value = true)]
+    #[arg(long, required_unless_present_any = ["node", "select"], default_value = "", hide_default_value = true)]
     resource_class: String,
     /// Allocation name; must be unique. A node of the same name is preferred.
     #[arg(long, default_value = "", hide_default_value = true)]
@@ -104,6 +130,48 @@ pub(crate) struct Create {
     #[arg(long, default_value = "", hide_default_value = true)]
     node: String,
     #[command(flatten)]
+    group: Option<Group>,
+    #[command(flatten)]
+    mutation: Mutation,
+}
+
+// With any of these options, a shortage is a refusal, and leaves no failed allocation.
+#[derive(Debug, clap::Args)]
+#[group(conflicts_with = "node")]
+struct Group {
+    /// Allocate this many nodes, or none. The allocations are named NAME-1, NAME-2 and so on.
+    #[arg(long, value_name = "N")]
+    count: Option<u32>,
+    /// A selector that each node must match, such as `extra.rack in (r1,r2),trait!=CUSTOM_GPU`.
+    #[arg(long, value_name = "SELECTOR")]
+    select: Option<Selector>,
+    /// A node key, such as `extra.rack`, for which all nodes must have the same value.
+    #[arg(long, value_name = "KEY", requires = "count")]
+    same: Option<NodeKey>,
+    /// A node key over whose values the nodes are distributed evenly.
+    #[arg(long, value_name = "KEY", requires = "count")]
+    spread: Option<NodeKey>,
+    /// The most nodes with one value of --spread. Default: an equal share.
+    #[arg(long, value_name = "N", requires = "spread")]
+    max_per_value: Option<u32>,
+    /// Free each node after this time, such as `10m`, unless it is deployed or renewed.
+    #[arg(long, value_name = "DURATION", value_parser = ttl_seconds)]
+    ttl: Option<u32>,
+}
+
+/// `allocation renew`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Renew {
+    /// Names or ids
+    #[arg(value_name = "ALLOCATION", required_unless_present = "group")]
+    allocations: Vec<String>,
+    /// Renew all allocations that remain of this group.
+    #[arg(long, conflicts_with = "allocations")]
+    group: Option<String>,
+    /// The new period, from now. Default: the allocation's own.
+    #[arg(long, value_name = "DURATION", value_parser = ttl_seconds)]
+    ttl: Option<u32>,
+    #[command(flatten)]
     mutation: Mutation,
 }
 
@@ -122,6 +190,9 @@ pub(crate) struct List {
     /// `active` or `error`
     #[arg(long, default_value = "", hide_default_value = true)]
     state: String,
+    /// Filter by group.
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    group: Option<String>,
 }
 
 /// `allocation show`.
@@ -135,7 +206,11 @@ pub(crate) struct Show {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Delete {
     /// Name or id
-    allocation: String,
+    #[arg(required_unless_present = "group")]
+    allocation: Option<String>,
+    /// Delete all allocations of this group, or none if a node is deployed.
+    #[arg(long, conflicts_with = "allocation", value_parser = NonEmptyStringValueParser::new())]
+    group: Option<String>,
     #[command(flatten)]
     mutation: Mutation,
 }
@@ -145,6 +220,7 @@ impl AllocationCommand {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.run(session).await,
+            Self::Renew(renew) => renew.run(session).await,
             Self::List(list) => list.run(session).await,
             Self::Show(Show { allocation }) => {
                 let request = GetAllocationRequest { allocation, stale_ok: false };
@@ -171,6 +247,9 @@ impl Create {
             }),
             node: self.node,
         };
+        if let Some(group) = self.group {
+            return group.allocate(session, request).await;
+        }
         let allocation = session.client.create_allocation(request).await?;
         session.format.show(&allocation, &ALLOCATIONS)?;
         match status(&allocation) {
@@ -185,6 +264,62 @@ impl Create {
     }
 }
 
+impl Group {
+    async fn allocate(
+        self,
+        session: &Session,
+        each: CreateAllocationRequest,
+    ) -> Result<(), Failure> {
+        let request = AllocateNodesRequest {
+            command_id: each.command_id,
+            name: each.name,
+            count: self.count,
+            spec: each.spec,
+            selector: self.select.unwrap_or_default().to_string(),
+            same: self.same.map(|it| it.to_string()).unwrap_or_default(),
+            spread: self.spread.map(|it| it.to_string()).unwrap_or_default(),
+            max_per_value: self.max_per_value,
+            ttl_seconds: self.ttl,
+        };
+        let is_named = !request.name.is_empty();
+        let created = session.client.allocate_nodes(request).await?;
+        if let ([only], None) = (&created.allocations[..], self.count) {
+            return session.format.show(only, &ALLOCATIONS);
+        }
+        if !is_named {
+            eprintln!("note: the group's name is {}", created.group);
+        }
+        session.format.list(&created.allocations, &ALLOCATIONS)
+    }
+}
+
+impl Renew {
+    async fn run(self, session: &Session) -> Result<(), Failure> {
+        let is_group = self.group.is_some();
+        let request = RenewAllocationsRequest {
+            command_id: self.mutation.command_id(),
+            allocations: self.allocations,
+            group: self.group.unwrap_or_default(),
+            ttl_seconds: self.ttl,
+        };
+        let renewed = session.client.renew_allocations(request).await.map_err(not_renewed)?;
+        let count = renewed.allocations.len();
+        let size = renewed.allocations.first().map_or(0, |it| group(it).size as usize);
+        if is_group && count < size {
+            eprintln!("note: {count} of the group's {size} allocations remain");
+        }
+        session.format.list(&renewed.allocations, &ALLOCATIONS)
+    }
+}
+
+fn not_renewed(error: Error) -> Failure {
+    if error.reason() != Some(ErrorCode::ResourceNotFound.reason()) {
+        return error.into();
+    }
+    Failure::refused(error.to_string())
+        .hint("nothing was renewed. An allocation that has expired is deleted; a group's name needs --group")
+}
+
 impl List {
     async fn run(self, session: &Session) -> Result<(), Failure> {
         let page = async |page_token| {
@@ -196,8 +331,11 @@ impl List {
                 owner: self.owner.clone(),
                 state: self.state.clone(),
                 stale_ok: false,
+                group: self.group.clone().unwrap_or_default(),
             };
-            let page = session.client.list_allocations(request).await?;
+            let mut page = session.client.list_allocations(request).await?;
+            // Members before 0.3.0 ignore the group.
+            page.allocations.retain(|it| self.group.iter().all(|name| *name == group(it).name));
             Ok((page.allocations, page.next_page_token))
         };
         session.format.list(&pages(page).await?, &ALLOCATIONS)
@@ -206,9 +344,16 @@ impl List {
 
 impl Delete {
     async fn run(self, session: &Session) -> Result<(), Failure> {
-        let what = format!("allocation {}", self.allocation);
-        let (command_id, allocation) = (self.mutation.command_id(), self.allocation);
-        let request = DeleteAllocationRequest { command_id, allocation };
+        let allocation = self.allocation.unwrap_or_default();
+        let what = match &self.group {
+            Some(group) => format!("allocation group {group}"),
+            None => format!("allocation {allocation}"),
+        };
+        let request = DeleteAllocationRequest {
+            command_id: self.mutation.command_id(),
+            allocation,
+            group: self.group.unwrap_or_default(),
+        };
         session.client.delete_allocation(request).await?;
         session.deleted(&what)
     }

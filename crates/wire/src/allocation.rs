@@ -1,13 +1,16 @@
 //! Allocations.
 
-use bessemer_domain::Invalid;
-use bessemer_domain::model::allocation::{Allocation, AllocationOutcome, AllocationSpec};
-use bessemer_domain::model::ids::{NodeId, NodeName};
+use bessemer_domain::model::allocation::{
+    Allocation, AllocationOutcome, AllocationSpec, GroupRequest, Shortage,
+};
+use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::model::node::JsonMap;
+use bessemer_domain::model::selector::NodeKey;
+use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 
 use crate::text::{SHORT_CHARACTERS_MAX, bounded};
-use crate::{json, spec, time};
+use crate::{filter, json, spec, time};
 
 /// The allocation as a message.
 #[must_use]
@@ -35,9 +38,61 @@ pub fn to_proto(allocation: &Allocation) -> v1::Allocation {
             state: allocation.outcome.as_str().to_owned(),
             node_id: allocation.outcome.node().map(|node| node.to_string()).unwrap_or_default(),
             last_error,
+            failed_condition: Shortage::of_outcome(&allocation.outcome)
+                .map(|it| it.condition)
+                .unwrap_or_default(),
+            ..v1::AllocationStatus::default()
         }),
         version: allocation.version,
     }
+}
+
+/// The allocation as a message, with its group and its expiry.
+#[must_use]
+pub fn with_details(state: &State, allocation: &Allocation) -> v1::Allocation {
+    let mut message = to_proto(allocation);
+    let status = message.status.get_or_insert_default();
+    status.group = state.membership(allocation.id).map(|it| v1::AllocationGroup {
+        name: it.group.clone(),
+        size: it.size as u32,
+        selector: it.selector.clone(),
+        same: it.same.clone(),
+        spread: it.spread.clone(),
+    });
+    if let Some(expiry) = state.expiry(allocation.id) {
+        status.expires_at = Some(time::to_proto(expiry.at));
+        status.ttl_seconds = expiry.ttl_seconds;
+    }
+    message
+}
+
+/// Reads a request for a group. `candidate_nodes` are those that the request names.
+///
+/// # Errors
+/// [`Invalid`] with the field's path from the request.
+pub fn group_from_proto(
+    request: &v1::AllocateNodesRequest,
+    candidate_nodes: Vec<NodeId>,
+    new_id: impl FnMut() -> AllocationId,
+) -> Result<GroupRequest, Invalid> {
+    let key = |field: &str, text: &str| {
+        let text = bounded(field, text, SHORT_CHARACTERS_MAX)?;
+        let key = (!text.is_empty()).then(|| text.parse::<NodeKey>()).transpose();
+        key.map_err(|invalid| Invalid { field: field.to_owned(), ..invalid })
+    };
+    let count = request.count.unwrap_or(1) as usize;
+    GroupRequest::check_count(count)?;
+    let spec = request.spec.clone().unwrap_or_default();
+    let mut group = GroupRequest::default();
+    group.allocations = std::iter::repeat_with(new_id).take(count).collect();
+    group.spec = unchecked_spec(&request.name, &spec, candidate_nodes)?;
+    group.is_numbered = request.count.is_some();
+    group.placement.selector = filter::selector_from_proto(&request.selector)?;
+    group.placement.same = key("same", &request.same)?;
+    group.placement.spread = key("spread", &request.spread)?;
+    group.placement.max_per_value = request.max_per_value;
+    group.ttl_seconds = request.ttl_seconds;
+    Ok(group)
 }
 
 /// Checks what is asked for. `candidate_nodes` are those that the request means.
@@ -49,17 +104,25 @@ pub fn spec_from_proto(
     candidate_nodes: Vec<NodeId>,
 ) -> Result<AllocationSpec, Invalid> {
     let given = request.spec.as_ref().ok_or_else(|| Invalid::new("spec", "", "is required"))?;
+    let asked = unchecked_spec(&request.name, given, candidate_nodes)?;
+    asked.check(!request.node.is_empty())?;
+    Ok(asked)
+}
+
+fn unchecked_spec(
+    name: &str,
+    given: &v1::AllocationSpec,
+    candidate_nodes: Vec<NodeId>,
+) -> Result<AllocationSpec, Invalid> {
     let short = |field: &str, text: &str| bounded(field, text, SHORT_CHARACTERS_MAX);
-    let asked = AllocationSpec {
-        name: spec::name_from_proto(&request.name)?,
+    Ok(AllocationSpec {
+        name: spec::name_from_proto(name)?,
         resource_class: short("spec.resource_class", &given.resource_class)?,
         traits: spec::traits_from_proto(&given.traits)?,
         candidate_nodes,
         owner: short("spec.owner", &given.owner)?,
         extra: json::from_proto("spec.extra", given.extra.as_ref())?,
-    };
-    asked.check(!request.node.is_empty())?;
-    Ok(asked)
+    })
 }
 
 /// The name and the `extra` that an allocation is to have.

@@ -1,6 +1,7 @@
 //! The one map from what can go wrong to what a gRPC caller is told.
 
 mod code;
+mod shortage;
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -299,6 +300,11 @@ impl Failure {
 
 impl From<Failure> for Status {
     fn from(failure: Failure) -> Self {
+        if let Failure::Rejected(Rejection::Invalid(invalid)) = &failure
+            && let Some(status) = shortage::status(invalid)
+        {
+            return status;
+        }
         let code = failure.code();
         let metadata: HashMap<String, String> =
             failure.metadata().into_iter().map(|(key, value)| (key.to_owned(), value)).collect();

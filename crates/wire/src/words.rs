@@ -195,10 +195,10 @@ pub fn describe(kind: &str, data: &Value) -> String {
         }
         "conductor.lost" => "conductor was lost: its lease ran out".to_owned(),
         "conductor.unregistered" => "conductor went away".to_owned(),
-        "allocation.created" => match data["outcome"]["state"].as_str() {
-            Some("active") => format!("allocated node {}", outcome(data)),
-            _ => format!("not allocated: {}", outcome(data)),
-        },
+        "allocation.created"
+        | "allocation.grouped"
+        | "allocation.expiry_changed"
+        | "allocation.expired" => of_allocation(kind, data),
         _ if kind.starts_with("rollout.") => of_rollout(kind, data),
         "node.allocated" => format!("given to allocation {}", text("allocation")),
         "node.returned" => "given back by its allocation".to_owned(),
@@ -278,9 +278,22 @@ fn requested(data: &Value) -> String {
     }
 }
 
-/// The node of an allocation, or why it has none.
-fn outcome(data: &Value) -> &str {
-    data["outcome"]["data"].as_str().unwrap_or("?")
+fn of_allocation(kind: &str, data: &Value) -> String {
+    let outcome = data["outcome"]["data"].as_str().unwrap_or("?");
+    match kind {
+        "allocation.grouped" => {
+            let member = &data["membership"];
+            let group = member["group"].as_str().unwrap_or("?");
+            format!("is {} of {} in group {group}", member["number"], member["size"])
+        }
+        "allocation.expiry_changed" => match data["expiry"]["ttl_seconds"].as_u64() {
+            Some(seconds) => format!("expires in {seconds} s, unless it is renewed"),
+            None => "no longer expires, because its node is deployed".to_owned(),
+        },
+        "allocation.expired" => "was not renewed in time".to_owned(),
+        _ if data["outcome"]["state"] == "active" => format!("allocated node {outcome}"),
+        _ => format!("not allocated: {outcome}"),
+    }
 }
 
 /// What happened to something that is what its caller says of it.

@@ -26,7 +26,7 @@ use tower::Layer;
 
 use crate::background::host_metrics::HostMetrics;
 use crate::background::{
-    clocks, expiry, health, hosts, images, metrics, retention, return_guard, site,
+    allocations, clocks, expiry, health, hosts, images, metrics, retention, return_guard, site,
 };
 use crate::config::Timing;
 use crate::operations::api::Api;
@@ -394,6 +394,7 @@ async fn run(
     let mut tasks = JoinSet::new();
     tasks.spawn(clocks::run(Arc::clone(&api)));
     tasks.spawn(return_guard::run(Arc::clone(&api)));
+    tasks.spawn(allocations::run(Arc::clone(&api)));
     tasks.spawn(expiry::run(Arc::clone(&api)));
     tasks.spawn(site::follow(Arc::clone(&api)));
     tasks.spawn(site::report_files(Arc::clone(&api)));

@@ -18,6 +18,7 @@ mod faults;
 mod image_cache;
 mod invariants;
 mod jetstream;
+mod jobs;
 mod machine;
 mod member;
 mod network;
@@ -92,8 +93,33 @@ pub fn run(seed: u64) -> Report {
 /// [`run`], with a deliberate defect.
 #[must_use]
 pub fn run_with(seed: u64, sabotage: Option<Sabotage>) -> Report {
+    simulate(seed, sabotage, start_users)
+}
+
+/// [`run_with`], with jobs that compete for allocations in place of the users who deploy.
+#[must_use]
+pub fn run_jobs(seed: u64, sabotage: Option<Sabotage>) -> Report {
+    simulate(seed, sabotage, start_jobs)
+}
+
+fn start_users(world: &Rc<World>) {
+    for index in 0..NODES {
+        world.exec.spawn(&world.wires, Rc::clone(world).user(index));
+    }
+    world.exec.spawn(&world.wires, Rc::clone(world).operator());
+}
+
+fn start_jobs(world: &Rc<World>) {
+    for index in 0..NODES {
+        world.exec.spawn(&world.wires, Rc::clone(world).job(index));
+    }
+    world.exec.spawn(&world.wires, Rc::clone(world).interrupt_allocations());
+    world.exec.spawn(&world.wires, Rc::clone(world).expire_allocations());
+}
+
+fn simulate(seed: u64, sabotage: Option<Sabotage>, start_clients: fn(&Rc<World>)) -> Report {
     let world = World::new(seed, sabotage);
-    let ran = catch_unwind(AssertUnwindSafe(|| live(&world)));
+    let ran = catch_unwind(AssertUnwindSafe(|| live(&world, start_clients)));
     let violation = match ran {
         Ok(()) => world.violation(),
         Err(_) => Some(Violation::new("no_panic", "a part of the cluster panicked; see above")),
@@ -114,16 +140,13 @@ pub fn run_with(seed: u64, sabotage: Option<Sabotage>) -> Report {
 }
 
 /// Faults and wishes; then rest; then the verdict.
-fn live(world: &Rc<World>) {
+fn live(world: &Rc<World>, start_clients: fn(&Rc<World>)) {
     world.set_clocks();
     (0..MEMBERS).for_each(|index| world.start_member(index));
     (0..CONDUCTORS).for_each(|index| world.start_conductor(index));
     world.exec.spawn(&world.wires, Rc::clone(world).elections());
     world.exec.spawn(&world.wires, Rc::clone(world).form());
-    for index in 0..NODES {
-        world.exec.spawn(&world.wires, Rc::clone(world).user(index));
-    }
-    world.exec.spawn(&world.wires, Rc::clone(world).operator());
+    start_clients(world);
     world.exec.spawn(&world.wires, Rc::clone(world).break_things());
 
     let calm_since = Cell::new(None);

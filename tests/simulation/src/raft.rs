@@ -36,6 +36,11 @@ impl Raft {
         *self.leader.get()
     }
 
+    /// Whether an uncommitted proposal has a command with this name.
+    pub(crate) fn is_under_way(&self, command: &str) -> bool {
+        self.under_way.borrow().values().any(|it| String::from_utf8_lossy(it).contains(command))
+    }
+
     fn commit(&self, number: u64) {
         let Some(entry) = self.under_way.borrow_mut().remove(&number) else { return };
         let place = self.committed.update(|log| {

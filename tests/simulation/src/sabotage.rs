@@ -22,6 +22,8 @@ pub enum Sabotage {
     MemberLosesEvent,
     /// A member whose log has lost acknowledged entries starts and votes.
     MemberVotesWithShortLog,
+    /// A job asks for the nodes of its group one at a time.
+    JobAllocatesSingly,
     /// In the search: an agent writes and erases protected disks.
     AgentIgnoresProtection,
     /// In the search: an agent chooses a rebuild's disk by the request's hints alone.

@@ -39,6 +39,10 @@ pub(crate) struct Wishes {
 }
 
 impl Wishes {
+    pub(crate) fn fulfil(&self, index: usize) {
+        self.fulfilled.update(|fulfilled| fulfilled.insert(index));
+    }
+
     pub(crate) fn fulfilled(&self) -> usize {
         self.fulfilled.get().len()
     }
@@ -70,7 +74,7 @@ impl World {
             }
         }
         self.insist(node).await;
-        self.wishes.fulfilled.update(|fulfilled| fulfilled.insert(index));
+        self.wishes.fulfil(index);
         self.note(&format!("user {index} has what it wants"));
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_simulation::{Report, Sabotage, run, run_with};
+use bessemer_simulation::{Report, Sabotage, run, run_jobs, run_with};
 
 /// Seeds of every build; `./scripts/simulate` runs more.
 const SEEDS: u64 = 50;
@@ -17,6 +17,20 @@ fn no_seed_breaks_an_invariant() {
         assert!(report.failure.is_none(), "{report}");
         assert!(report.entries > 100 && report.elapsed > Duration::from_secs(90), "{report}");
     }
+}
+
+#[test]
+fn competing_jobs_get_whole_groups_while_leaders_change() {
+    for seed in 0..20 {
+        let report = run_jobs(seed, None);
+        assert!(report.failure.is_none() && report.entries > 50, "{report}");
+    }
+}
+
+#[test]
+fn jobs_that_allocate_singly_break_the_invariant() {
+    let failure = run_jobs(0, Some(Sabotage::JobAllocatesSingly)).failure;
+    assert_eq!(failure.map(|it| it.invariant), Some("allocations_are_whole"));
 }
 
 #[test]

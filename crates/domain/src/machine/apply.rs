@@ -49,6 +49,8 @@ impl State {
         sealed.extend(events.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
         let marks = decide::duplicates::changes(self, &sealed[first..]);
         sealed.extend(marks.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
+        let kept = decide::allocation::expiry::cancellations(self, &sealed[first..]);
+        sealed.extend(kept.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
         let ends = decide::operation::ends(self, &sealed[first..]);
         sealed.extend(ends.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
     }

@@ -1,8 +1,10 @@
 //! Commands: the entries of the log. Each carries all external input that its decision needs.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
-use crate::model::allocation::AllocationSpec;
+use crate::model::allocation::{AllocationSpec, GroupRequest};
 use crate::model::chassis::ChassisSpec;
 use crate::model::cleaning::CleaningPolicy;
 use crate::model::conductor::{PublishTarget, Registration};
@@ -622,6 +624,28 @@ pub enum CommandBody {
     },
     /// Sets the ledger's time back to that of this command, after wrong clocks have advanced it.
     CorrectClock {},
+    /// Allocates several nodes, or none.
+    AllocateNodes {
+        /// The requirements.
+        request: Box<GroupRequest>,
+    },
+    /// Postpones the expiry of allocations.
+    RenewAllocations {
+        /// The allocations.
+        allocations: BTreeSet<AllocationId>,
+        /// The new period; by default, each allocation's own.
+        ttl_seconds: Option<u32>,
+    },
+    /// Deletes several allocations, or none.
+    DeleteAllocations {
+        /// The allocations.
+        allocations: BTreeSet<AllocationId>,
+    },
+    /// The leader ends allocations that it has found overdue.
+    ExpireAllocations {
+        /// The allocations. One that was renewed or deployed since then stays.
+        allocations: BTreeSet<AllocationId>,
+    },
 }
 
 impl CommandBody {
@@ -691,6 +715,10 @@ impl CommandBody {
             Self::ForgetConductor { .. } => "forget_conductor",
             Self::AnnouncePublishing { .. } => "announce_publishing",
             Self::CorrectClock {} => "correct_clock",
+            Self::AllocateNodes { .. } => "allocate_nodes",
+            Self::RenewAllocations { .. } => "renew_allocations",
+            Self::DeleteAllocations { .. } => "delete_allocations",
+            Self::ExpireAllocations { .. } => "expire_allocations",
             Self::SetAutomatedClean { .. } => "set_automated_clean",
             Self::AnnounceHttpUrl { .. } => "announce_http_url",
             Self::AttachVif { .. } => "attach_vif",

@@ -132,6 +132,10 @@ impl CommandBody {
             | Self::ForgetConductor { .. }
             | Self::AnnouncePublishing { .. } => return FeatureLevel::HOLDS_SITE,
             Self::CorrectClock {} => return FeatureLevel::CORRECTS_CLOCK,
+            Self::AllocateNodes { .. }
+            | Self::RenewAllocations { .. }
+            | Self::DeleteAllocations { .. }
+            | Self::ExpireAllocations { .. } => return FeatureLevel::ALLOCATES_GROUPS,
             Self::AttachVif { .. } | Self::DetachVif { .. } => return FeatureLevel::MOVES_PORTS,
             Self::RecordCheckpoint { .. } => return FeatureLevel::RECORDS_PROGRESS,
             Self::ProvideAndDeploy { .. } => return FeatureLevel::CHAINS_DEPLOYMENTS,

@@ -106,6 +106,9 @@ impl FeatureLevel {
     /// From this level, the stream can be trimmed, backups compressed and flapping BMCs damped.
     pub const BOUNDS_STORAGE: Self = Self(7);
 
+    /// From this level, allocations come in groups, expire, and name the condition that failed.
+    pub const ALLOCATES_GROUPS: Self = Self(7);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

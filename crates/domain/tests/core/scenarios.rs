@@ -41,7 +41,8 @@ use crate::world::{
 /// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
 
-pub(crate) const SCENARIOS: [Scenario; 42] = [
+pub(crate) const SCENARIOS: [Scenario; 43] = [
+    ("allocation_groups", crate::allocation_groups::scenario),
     ("deadlines", crate::deadlines::scenario),
     ("orders", crate::orders::scenario),
     ("surveys", crate::surveys::scenario),

@@ -1,5 +1,6 @@
 //! Tasks that run for as long as the member does.
 
+pub(crate) mod allocations;
 pub(crate) mod clocks;
 pub(crate) mod expiry;
 pub(crate) mod health;

@@ -218,7 +218,7 @@ pub(super) async fn delete(
 ) -> Result<StatusCode, Fault> {
     check(&asked)?;
     let command_id = asked.command_id(&[], "");
-    let message = v1::DeleteAllocationRequest { command_id, allocation };
+    let message = v1::DeleteAllocationRequest { command_id, allocation, group: String::new() };
     rest.api.delete_allocation(&asked.requester(), message).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -97,7 +97,8 @@ async fn a_thousand_machines_are_given_to_a_thousand_at_once_and_none_twice() {
     let late = api.client.create_allocation(request("late", "gold")).await.unwrap();
     let status = late.status.unwrap();
     assert_eq!(status.state, "error");
-    assert!(status.last_error.starts_with("no node fits: 0 of resource class `gold`"));
+    assert!(status.last_error.starts_with("no node fits: condition `unallocated` leaves 0"));
+    assert_eq!(status.failed_condition, "unallocated");
     let errors = v1::ListAllocationsRequest { state: "error".into(), ..Default::default() };
     let errors = api.client.list_allocations(errors).await.unwrap().allocations;
     assert_eq!(errors.len(), 1);

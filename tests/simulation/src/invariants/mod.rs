@@ -1,5 +1,6 @@
 //! What must never be otherwise: one file for each invariant, and where the world tells them what happened.
 
+pub(crate) mod allocations_are_whole;
 pub(crate) mod deployed_as_asked;
 pub(crate) mod failures_have_a_cause;
 pub(crate) mod history_is_whole;
@@ -17,6 +18,7 @@ use std::cell::RefCell;
 use bessemer_domain::{Command, Outcome, SealedEvent};
 
 use crate::world::World;
+use allocations_are_whole::AllocationsAreWhole;
 use deployed_as_asked::DeployedAsAsked;
 use failures_have_a_cause::FailuresHaveACause;
 use history_is_whole::HistoryIsWhole;
@@ -53,6 +55,7 @@ pub(crate) type Verdict = Result<(), Violation>;
 /// All of them.
 #[derive(Debug, Default)]
 pub(crate) struct Invariants {
+    pub(crate) allocations_are_whole: RefCell<AllocationsAreWhole>,
     pub(crate) outcomes_once: RefCell<OutcomesOnce>,
     pub(crate) members_agree: RefCell<MembersAgree>,
     pub(crate) history_is_whole: HistoryIsWhole,
@@ -85,6 +88,7 @@ impl World {
             return;
         }
         self.note(&format!("log {}: {} {}", place.0, command.actor, said(outcome)));
+        self.judge(all.allocations_are_whole.borrow_mut().applied(command, events));
         for event in events {
             self.note(&format!("  {} {}", event.record.subject, event.record.event.name()));
             let now = self.exec.now();

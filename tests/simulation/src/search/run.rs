@@ -139,6 +139,9 @@ impl Run {
             }
         });
         self.coverage.record(role, &command.body, outcome.is_ok(), &before, &events);
+        if let Err(violation) = self.oracle.allocations.applied(&command, &events) {
+            self.oracle.fail(violation);
+        }
         if outcome.is_ok() {
             self.oracle.accepted(&command.body, &events, &before, &self.state, &self.machines);
         }

@@ -104,6 +104,16 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
             allocation::update(state, *allocation, *expected_version, name.as_ref(), extra)
         }
         Body::DeleteAllocation { allocation } => allocation::delete(state, *allocation),
+        Body::AllocateNodes { request } => {
+            allocation::create_group(state, request, terms.own_nodes_only, command.at)
+        }
+        Body::DeleteAllocations { allocations } => allocation::delete_all(state, allocations),
+        Body::RenewAllocations { allocations, ttl_seconds } => {
+            allocation::expiry::renew(state, allocations, *ttl_seconds, command.at)
+        }
+        Body::ExpireAllocations { allocations } => {
+            Ok(allocation::expiry::expire(state, allocations, command.at))
+        }
         Body::CreateTemplate { template, spec } => template::create(state, *template, spec),
         Body::UpdateTemplate { template, expected_version, spec } => {
             template::update(state, *template, *expected_version, spec)

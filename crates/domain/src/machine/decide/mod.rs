@@ -5,7 +5,7 @@
 
 mod accept;
 mod agent;
-mod allocation;
+pub(crate) mod allocation;
 mod chassis;
 mod cluster;
 mod conductor;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::allocation::{AllocationOutcome, AllocationSpec};
+use crate::model::allocation::{AllocationOutcome, AllocationSpec, Expiry, Membership};
 use crate::model::chassis::ChassisSpec;
 use crate::model::cleaning::CleaningPolicy;
 use crate::model::conductor::{PublishTarget, Registration};
@@ -769,4 +769,19 @@ pub enum Event {
     /// The node's times and deadlines were moved back with the ledger's time.
     #[serde(rename = "node.times_corrected")]
     NodeTimesCorrected {},
+    /// The allocation was created as part of a group.
+    #[serde(rename = "allocation.grouped")]
+    AllocationGrouped {
+        /// The group, and the request's placement.
+        membership: Box<Membership>,
+    },
+    /// The allocation was given an expiry, was renewed, or no longer expires.
+    #[serde(rename = "allocation.expiry_changed")]
+    AllocationExpiryChanged {
+        /// The expiry; absent once the node is deployed.
+        expiry: Option<Expiry>,
+    },
+    /// The allocation was not renewed in time. Its deletion follows.
+    #[serde(rename = "allocation.expired")]
+    AllocationExpired {},
 }

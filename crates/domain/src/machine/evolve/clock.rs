@@ -14,6 +14,9 @@ impl State {
         for id in self.conductors.keys().cloned().collect::<Vec<_>>() {
             self.conductors[&id].since = self.conductors[&id].since.min(to);
         }
+        for (id, expiry) in self.allocation_expiries.clone() {
+            self.allocation_expiries[&id].at = expiry.at.min(to + expiry.ttl());
+        }
         for id in self.rollouts.keys().copied().collect::<Vec<_>>() {
             self.rollouts[&id].created_at = self.rollouts[&id].created_at.min(to);
         }

@@ -234,10 +234,21 @@ impl State {
             }
             by_name.extend(spec.name.clone().map(|name| (name, id)));
             allocation.spec = (**spec).clone();
+        }
+        if let Event::AllocationGrouped { membership } = &record.event {
+            self.allocation_groups.insert(id, (**membership).clone());
+        }
+        if let Event::AllocationExpiryChanged { expiry } = record.event {
+            self.allocation_expiries.remove(&id);
+            self.allocation_expiries.extend(expiry.map(|expiry| (id, expiry)));
+        }
+        if let Some(allocation) = self.allocations.get_mut(&id) {
             allocation.version = record.sequence;
             allocation.updated_at = record.at;
         }
         if matches!(record.event, Event::AllocationDeleted {}) {
+            self.allocation_groups.remove(&id);
+            self.allocation_expiries.remove(&id);
             let gone = self.allocations.remove(&id);
             if let Some(name) = gone.and_then(|gone| gone.spec.name) {
                 self.indexes.allocation_by_name.remove(&name);

@@ -1,11 +1,84 @@
-//! The condition of an order on its node's allocation.
+//! Groups of allocations, their expiry, and the condition of an order on its node's allocation.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use crate::machine::State;
+use crate::model::Timestamp;
+use crate::model::allocation::{Allocation, Expiry, GROUP_SIZE_MAX, Membership};
 use crate::model::ids::AllocationId;
-use crate::model::node::Node;
+use crate::model::node::{Node, ProvisionState};
 use crate::model::order::{AllocationCondition, Terms};
 
+/// The longest time that a new leader gives clients to renew.
+const GRACE_MAX: Duration = Duration::from_secs(300);
+
+/// Whether a node in this state holds no user workload.
+pub(crate) const fn is_idle(state: ProvisionState) -> bool {
+    matches!(
+        state,
+        ProvisionState::Enroll
+            | ProvisionState::Manageable
+            | ProvisionState::Available
+            | ProvisionState::InspectFailed
+            | ProvisionState::AdoptFailed
+            | ProvisionState::CleanFailed
+    )
+}
+
 impl State {
+    /// The group of an allocation, if it was created with one.
+    #[must_use]
+    pub fn membership(&self, id: AllocationId) -> Option<&Membership> {
+        self.allocation_groups.get(&id)
+    }
+
+    /// The remaining allocations of a group, in order.
+    #[must_use]
+    pub fn allocation_group(&self, group: &str) -> Vec<&Allocation> {
+        let all = self.allocation_groups.iter();
+        let mut members: Vec<_> = all.filter(|(_, it)| it.group == group).collect();
+        members.sort_by_key(|(_, it)| it.number);
+        members.into_iter().filter_map(|(id, _)| self.allocation(*id)).collect()
+    }
+
+    /// The expiry of an allocation that has one, and whose node was never deployed for it.
+    #[must_use]
+    pub fn expiry(&self, id: AllocationId) -> Option<Expiry> {
+        self.allocation_expiries.get(&id).copied()
+    }
+
+    /// Whether any allocation has an expiry.
+    #[must_use]
+    pub fn has_expiring_allocations(&self) -> bool {
+        !self.allocation_expiries.is_empty()
+    }
+
+    /// The allocations that a member should expire after it has led for `leading_for`. No client
+    /// can renew without a leader, so a new one first waits for the allocation's own period.
+    #[must_use]
+    pub fn overdue_allocations(
+        &self,
+        now: Timestamp,
+        leading_for: Duration,
+    ) -> BTreeSet<AllocationId> {
+        let expiries = self.allocation_expiries.iter();
+        let due = expiries.filter(|(_, it)| it.at <= now && it.ttl().min(GRACE_MAX) <= leading_for);
+        let mut due: Vec<_> = due.filter(|it| self.node_to_free(*it.0, now).is_some()).collect();
+        // A command is bounded, but does not split a group, whose allocations share a deadline.
+        due.sort_by_key(|(_, it)| it.at);
+        let last = due.get(GROUP_SIZE_MAX).map_or(now, |(_, it)| it.at);
+        due.into_iter().take_while(|(_, it)| it.at <= last).map(|(id, _)| *id).collect()
+    }
+
+    /// The node of an overdue allocation, unless it is busy or may hold a system. After a restore,
+    /// the record of a held node may lack a deployment.
+    pub(crate) fn node_to_free(&self, id: AllocationId, now: Timestamp) -> Option<&Node> {
+        let node = self.node(self.allocation(id)?.outcome.node()?)?;
+        let is_unused = is_idle(node.provision.state) && !self.is_held(node.id);
+        (self.expiry(id)?.at <= now && is_unused).then_some(node)
+    }
+
     /// The name of an allocation, or else its id.
     #[must_use]
     pub fn allocation_label(&self, id: AllocationId) -> String {

@@ -1,6 +1,6 @@
 //! Rules that are functions of the state. `decide` and the queries share them.
 
-mod allocation;
+pub(crate) mod allocation;
 pub(crate) mod cleaning;
 mod content;
 mod disks;

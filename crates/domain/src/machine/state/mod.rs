@@ -15,7 +15,7 @@ use crate::machine::outcome::Outcomes;
 use crate::machine::record::NodeRecord;
 use crate::machine::ring::Rings;
 use crate::machine::{Operations, Outcome, Resources, Subject};
-use crate::model::allocation::Allocation;
+use crate::model::allocation::{Allocation, Expiry, Membership};
 use crate::model::chassis::ChassisSpec;
 use crate::model::cleaning::CleaningPolicy;
 use crate::model::conductor::{Conductor, PublishTarget};
@@ -83,6 +83,8 @@ pub struct State {
     pub(crate) publishers: OrdMap<ConductorId, PublishTarget>,
     pub(crate) site: Arc<Site>,
     pub(crate) allocations: OrdMap<AllocationId, Allocation>,
+    pub(crate) allocation_groups: OrdMap<AllocationId, Membership>,
+    pub(crate) allocation_expiries: OrdMap<AllocationId, Expiry>,
     pub(crate) deleted_allocations: OrdMap<AllocationId, u64>,
     pub(crate) templates: Resources<TemplateSpec>,
     pub(crate) inspection_rules: Resources<InspectionRuleSpec>,

@@ -125,6 +125,8 @@ impl State {
             }
             Subject::Allocation(id) => {
                 copy_entry(&mut self.allocations, &source.allocations, id);
+                copy_entry(&mut self.allocation_groups, &source.allocation_groups, id);
+                copy_entry(&mut self.allocation_expiries, &source.allocation_expiries, id);
                 copy_entry(&mut self.deleted_allocations, &source.deleted_allocations, id);
             }
             Subject::Rollout(id) => {

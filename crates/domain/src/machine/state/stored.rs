@@ -11,7 +11,7 @@ use crate::machine::indexes::Indexes;
 use crate::machine::outcome::Outcomes;
 use crate::machine::record::{NodeRecord, StepProgress};
 use crate::machine::{Operations, Resources, Restored, State, StoredParts, Tip};
-use crate::model::allocation::Allocation;
+use crate::model::allocation::{Allocation, Expiry, Membership};
 use crate::model::chassis::Chassis;
 use crate::model::cleaning::CleaningPolicy;
 use crate::model::conductor::{Conductor, PublishTarget};
@@ -66,6 +66,10 @@ struct Stored {
     site: Arc<Site>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     allocations: OrdMap<AllocationId, Allocation>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    allocation_groups: OrdMap<AllocationId, Membership>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    allocation_expiries: OrdMap<AllocationId, Expiry>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     deleted_allocations: OrdMap<AllocationId, u64>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
@@ -150,6 +154,8 @@ impl From<State> for Stored {
             publishers: state.publishers,
             site: state.site,
             allocations: state.allocations,
+            allocation_groups: state.allocation_groups,
+            allocation_expiries: state.allocation_expiries,
             deleted_allocations: state.deleted_allocations,
             templates: state.templates.known,
             deleted_templates: state.templates.deleted,
@@ -206,6 +212,8 @@ impl From<Stored> for State {
             publishers: stored.publishers,
             site: stored.site,
             allocations: stored.allocations,
+            allocation_groups: stored.allocation_groups,
+            allocation_expiries: stored.allocation_expiries,
             deleted_allocations: stored.deleted_allocations,
             templates: Resources::new(stored.templates, stored.deleted_templates),
             inspection_rules: Resources::new(

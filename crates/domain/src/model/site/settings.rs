@@ -180,6 +180,8 @@ settings! {
     RECORD_CONSOLES<bool>: "record_consoles" = "false", Kind::Boolean;
     /// Whether a flapping BMC's reading is recorded only once it is stable.
     DAMP_FLAPPING<bool>: "damp_flapping_bmcs" = "false", Kind::Boolean;
+    /// Whether allocations skip the nodes whose BMC last reported critical health.
+    EXCLUDE_CRITICAL<bool>: "allocations.exclude_critical_health" = "false", Kind::Boolean;
     /// The hardware type of nodes that are created for unknown machines.
     DISCOVERY_DRIVER<String>: "discovery_driver" = OFF, Kind::Driver;
     /// Published events are deleted after this many days.
@@ -258,8 +260,9 @@ settings! {
     BACKUP_S3_REGION<String>: "backup.s3_region" = "us-east-1", Kind::Region;
 }
 
-/// The settings that conductors or host managers below feature level 7 would ignore.
-pub const NEEDING_LEVEL_7: [&str; 8] = [
+/// The settings that services below feature level 7 would ignore.
+pub const NEEDING_LEVEL_7: [&str; 9] = [
+    EXCLUDE_CRITICAL.name,
     BOOT_SECONDS.name,
     TRANSFER_TIMEOUT.name,
     RECORD_CONSOLES.name,

@@ -109,7 +109,8 @@ impl Association {
                 rest.api.create_allocation(&asked.requester(), message).await?;
             }
             Self::End(allocation) => {
-                let message = v1::DeleteAllocationRequest { command_id, allocation };
+                let message =
+                    v1::DeleteAllocationRequest { command_id, allocation, group: String::new() };
                 rest.api.delete_allocation(&asked.requester(), message).await?;
             }
         }

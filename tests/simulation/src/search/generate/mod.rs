@@ -3,6 +3,7 @@
 //! A generator of a report tells the truth about its machine, or sends something that the core must
 //! reject. Otherwise the oracle would find the lie and not a fault of the core.
 
+mod allocations;
 mod cluster;
 mod deployments;
 mod nodes;
@@ -113,6 +114,10 @@ generators! {
     CreateAllocation: 8 => resources::create_allocation;
     UpdateAllocation: 2 => resources::update_allocation;
     DeleteAllocation: 6 => resources::delete_allocation;
+    AllocateNodes: 20 => allocations::allocate;
+    RenewAllocations: 6 => allocations::renew;
+    DeleteAllocations: 4 => allocations::delete;
+    ExpireAllocations: 12 => allocations::expire;
     CreateTemplate: 5 => resources::create_template;
     UpdateTemplate: 5 => resources::update_template;
     DeleteTemplate: 5 => resources::delete_template;

@@ -26,6 +26,7 @@ use self::previews::Previews;
 use self::systems::{Systems, writes};
 use super::fleet::{Content, DISKS, Machine, PORTS, machine_of, switch_port};
 use super::run::Nodes;
+use crate::invariants::allocations_are_whole::AllocationsAreWhole;
 use crate::invariants::waiting_is_explained::WaitingIsExplained;
 use crate::invariants::{Verdict, Violation};
 
@@ -44,6 +45,7 @@ pub(super) struct Oracle {
     last_writers: BTreeMap<usize, NodeId>,
     /// The disks that were protected at any time during each node's running plan.
     spared: BTreeSet<(NodeId, usize)>,
+    pub(super) allocations: AllocationsAreWhole,
     pub(super) systems: Systems,
     pub(super) previews: Previews,
     /// Only for [`super::Mix::Tenants`], in which the links name the real cables.

@@ -1,14 +1,25 @@
 //! Assigns nodes to allocations. The log serialises requests, so no node is assigned twice and no
 //! caller has to retry.
 
+mod conditions;
+pub(crate) mod expiry;
+mod level_6;
+mod placement;
+
+use std::collections::BTreeSet;
+
+use self::conditions::Search;
 use super::decision::Decision;
 use super::guards::known;
+use crate::machine::rules::allocation::is_idle;
 use crate::machine::{Event, State, Subject};
-use crate::model::allocation::{Allocation, AllocationOutcome, AllocationSpec};
+use crate::model::allocation::{
+    Allocation, AllocationOutcome, AllocationSpec, Expiry, GroupRequest, NO_NODE_FITS, Placement,
+};
 use crate::model::ids::{AllocationId, NodeId, NodeName};
 use crate::model::json::JsonMap;
 use crate::model::node::{Node, ProvisionState};
-use crate::model::{FeatureLevel, HAS_ALLOCATION, Invalid, Rejection};
+use crate::model::{FeatureLevel, HAS_ALLOCATION, Invalid, Rejection, Timestamp};
 
 const FAILED_PER_PROJECT_MAX: usize = 100;
 
@@ -23,33 +34,69 @@ pub(super) fn create(
 ) -> Decision {
     check_free(state, id, spec)?;
     spec.check(backfill.is_some())?;
-    let created = |outcome: AllocationOutcome| {
-        let spec = Box::new(spec.clone());
-        (Subject::Allocation(id), Event::AllocationCreated { spec, outcome })
+    if let Some(node) = backfill {
+        return Ok(allocated(id, spec.clone(), check_backfill(known(state, node)?, spec)?).into());
+    }
+    let anywhere = Placement::default();
+    let search = Search::new(state, spec, &anywhere, own_nodes_only)?;
+    let shortage = match placement::choose(&search, &anywhere, 1) {
+        Ok(nodes) => return Ok(allocated(id, spec.clone(), nodes[0]).into()),
+        Err(shortage) => Invalid::from(shortage),
     };
-    let failed =
-        |reason| created(AllocationOutcome::Error(cleaning_reason(state, spec).unwrap_or(reason)));
-    let chosen = match backfill {
-        Some(node) => Some(check_backfill(known(state, node)?, spec)?),
-        None => choose(state, spec, own_nodes_only)?,
+    if own_nodes_only {
+        check_failed_count(state, &spec.owner)?;
+    }
+    let error = if state.feature_level < FeatureLevel::ALLOCATES_GROUPS {
+        level_6::error(&search)
+    } else {
+        format!("{NO_NODE_FITS}{shortage}")
     };
-    Ok(match chosen {
-        Some(node) => vec![
-            created(AllocationOutcome::Active(node.id)),
-            (Subject::Node(node.id), Event::NodeAllocated { allocation: id }),
-        ],
-        None if own_nodes_only => {
-            check_failed_count(state, &spec.owner)?;
-            // A count of the site's nodes would leak information about other projects.
-            let reason = format!(
-                "no node fits: the project has no node of resource class `{}` with these traits \
-                 that is `available`, not in maintenance, not allocated and not leased to another",
-                spec.resource_class
-            );
-            vec![failed(reason)]
+    let outcome = AllocationOutcome::Error(error);
+    let event = Event::AllocationCreated { spec: Box::new(spec.clone()), outcome };
+    Ok(vec![(Subject::Allocation(id), event)])
+}
+
+/// Creates all allocations of a group. A shortage is a rejection, so it leaves nothing behind.
+pub(super) fn create_group(
+    state: &State,
+    request: &GroupRequest,
+    own_nodes_only: bool,
+    now: Timestamp,
+) -> Decision {
+    request.check()?;
+    let expiry = request.ttl_seconds.map(|ttl| Expiry::after(now, ttl)).transpose()?;
+    let group = request.membership(1).group;
+    if !state.allocation_group(&group).is_empty() {
+        return Err(taken("name", group, "a group of allocations".to_owned()));
+    }
+    let common = AllocationSpec { candidate_nodes: Vec::new(), ..request.spec.clone() };
+    let mut members = Vec::new();
+    for (index, id) in request.allocations.iter().enumerate() {
+        let spec = AllocationSpec { name: request.name(index + 1)?, ..common.clone() };
+        check_free(state, *id, &spec)?;
+        members.push((*id, spec, Box::new(request.membership(index + 1))));
+    }
+    let search = Search::new(state, &request.spec, &request.placement, own_nodes_only)?;
+    let nodes =
+        placement::choose(&search, &request.placement, members.len()).map_err(Invalid::from)?;
+    let mut events = Vec::new();
+    for ((id, mut spec, membership), node) in members.into_iter().zip(nodes) {
+        spec.resource_class.clone_from(&node.spec.resource_class);
+        events.extend(allocated(id, spec, node));
+        events.push((Subject::Allocation(id), Event::AllocationGrouped { membership }));
+        if expiry.is_some() {
+            events.push((Subject::Allocation(id), Event::AllocationExpiryChanged { expiry }));
         }
-        None => vec![failed(no_match_reason(state, spec))],
-    })
+    }
+    Ok(events)
+}
+
+fn allocated(id: AllocationId, spec: AllocationSpec, node: &Node) -> [(Subject, Event); 2] {
+    let outcome = AllocationOutcome::Active(node.id);
+    [
+        (Subject::Allocation(id), Event::AllocationCreated { spec: Box::new(spec), outcome }),
+        (Subject::Node(node.id), Event::NodeAllocated { allocation: id }),
+    ]
 }
 
 /// A project's other allocations are bounded by its nodes.
@@ -112,6 +159,12 @@ pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
     Ok(released(node))
 }
 
+/// Deletes all allocations or none.
+pub(super) fn delete_all(state: &State, ids: &BTreeSet<AllocationId>) -> Decision {
+    let decisions: Result<Vec<_>, _> = ids.iter().map(|id| delete(state, *id)).collect();
+    Ok(decisions?.into_iter().flatten().collect())
+}
+
 /// The events that end a node's allocation, if it has one.
 pub(super) fn released(node: &Node) -> Vec<(Subject, Event)> {
     let Some(id) = node.allocation else { return Vec::new() };
@@ -119,19 +172,6 @@ pub(super) fn released(node: &Node) -> Vec<(Subject, Event)> {
         (Subject::Allocation(id), Event::AllocationDeleted {}),
         (Subject::Node(node.id), Event::NodeReturned {}),
     ]
-}
-
-/// Whether a node in this state holds no user workload.
-const fn is_idle(state: ProvisionState) -> bool {
-    matches!(
-        state,
-        ProvisionState::Enroll
-            | ProvisionState::Manageable
-            | ProvisionState::Available
-            | ProvisionState::InspectFailed
-            | ProvisionState::AdoptFailed
-            | ProvisionState::CleanFailed
-    )
 }
 
 fn check_free(state: &State, id: AllocationId, spec: &AllocationSpec) -> Result<(), Rejection> {
@@ -172,76 +212,4 @@ fn check_backfill<'a>(node: &'a Node, spec: &AllocationSpec) -> Result<&'a Node,
         return refuse("does not have all the traits".to_owned());
     }
     Ok(node)
-}
-
-fn choose<'a>(
-    state: &'a State,
-    spec: &'a AllocationSpec,
-    own_nodes_only: bool,
-) -> Result<Option<&'a Node>, Rejection> {
-    let fits = |node: &&Node| {
-        fits(state, node, spec) && (!own_nodes_only || node.spec.tenant() == spec.owner)
-    };
-    let named = spec.name.as_ref().and_then(|name| state.node_by_name(name));
-    if spec.candidate_nodes.is_empty() {
-        let others = state.offered(&spec.resource_class);
-        return Ok(named.into_iter().chain(others).find(fits));
-    }
-    let mut candidates = Vec::new();
-    for id in &spec.candidate_nodes {
-        candidates.push(known(state, *id)?);
-    }
-    candidates.sort_by_key(|node| Some(node.id) != named.map(|named| named.id));
-    Ok(candidates.into_iter().find(fits))
-}
-
-fn fits(state: &State, node: &Node, spec: &AllocationSpec) -> bool {
-    matches(state, node, spec) && !state.is_uncleaned_for(node, &spec.owner)
-}
-
-/// Names a node of the allocation's project that lacks only a cleaning.
-fn cleaning_reason(state: &State, spec: &AllocationSpec) -> Option<String> {
-    let node = state.offered(&spec.resource_class).find(|node| {
-        state.is_uncleaned_for(node, &spec.owner)
-            && node.spec.tenant() == spec.owner
-            && (spec.candidate_nodes.is_empty() || spec.candidate_nodes.contains(&node.id))
-            && matches(state, node, spec)
-    })?;
-    Some(format!("no node fits: node {} {}", node.label(), state.uncleaned_reason(node)))
-}
-
-fn matches(state: &State, node: &Node, spec: &AllocationSpec) -> bool {
-    node.is_offered()
-        && !state.is_held(node.id)
-        && node.spec.resource_class == spec.resource_class
-        && spec.traits.is_subset(&node.spec.traits)
-        && is_free_for(node, &spec.owner)
-}
-
-/// Whether the node has no tenant or belongs to `owner`. A lessee takes precedence over the node's
-/// owner.
-fn is_free_for(node: &Node, owner: &str) -> bool {
-    let spec = &node.spec;
-    let holder = if spec.lessee.is_empty() { &spec.owner } else { &spec.lessee };
-    holder.is_empty() || holder == owner
-}
-
-/// Explains why no node matches, so that an operator can fix it.
-fn no_match_reason(state: &State, spec: &AllocationSpec) -> String {
-    if state.offered(&spec.resource_class).any(|node| state.is_held(node.id)) {
-        return "no node fits; some are held since a restore, see `bessemer cluster holds`"
-            .to_owned();
-    }
-    let offered = state.offered(&spec.resource_class).count();
-    let among = match spec.candidate_nodes.len() {
-        0 => String::new(),
-        count => format!(" and is among the {count} candidates"),
-    };
-    let traits: Vec<_> = spec.traits.iter().map(ToString::to_string).collect();
-    let traits = if traits.is_empty() { "none".to_owned() } else { traits.join(", ") };
-    format!(
-        "no node fits: {offered} of resource class `{}` are `available`, not in maintenance and not allocated; none of them has the \
-         traits asked for ({traits}), is nobody's or `{}`'s{among}",
-        spec.resource_class, spec.owner
-    )
 }

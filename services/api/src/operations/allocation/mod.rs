@@ -1,5 +1,7 @@
 //! Allocations of nodes.
 
+mod group;
+
 use bessemer_domain::model::allocation::{Allocation, CANDIDATE_NODES_MAX};
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::model::order::Terms;
@@ -32,7 +34,8 @@ impl Api {
     ) -> Result<v1::Allocation, Failure> {
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
         let look = |state: &State| {
-            find(requester.who.project(), state, &request.allocation).map(allocation::to_proto)
+            find(requester.who.project(), state, &request.allocation)
+                .map(|it| allocation::with_details(state, it))
         };
         self.look(freshness, look).await?
     }
@@ -70,8 +73,12 @@ impl Api {
         request: v1::DeleteAllocationRequest,
     ) -> Result<v1::DeleteAllocationResponse, Failure> {
         let (caller, request) = requester.identify("delete_allocation", request)?;
-        let body = |allocation| CommandBody::DeleteAllocation { allocation };
-        self.change_allocation(caller, &request.allocation, body).await?;
+        if request.group.is_empty() {
+            let body = |allocation| CommandBody::DeleteAllocation { allocation };
+            self.change_allocation(caller, &request.allocation, body).await?;
+        } else {
+            self.delete_allocation_group(caller, request).await?;
+        }
         Ok(v1::DeleteAllocationResponse {})
     }
 }
@@ -91,20 +98,12 @@ impl Api {
         let project = project.as_deref();
         let freshness = if named || project.is_some() { Freshness::Latest } else { Freshness::Any };
         let body = self.look(freshness, |state| {
-            let id = |reference: &str| match reference.parse::<NodeReference>()? {
-                reference if project.is_none() => reference.id(state),
-                reference => Ok(reference.find_for(project, state)?.id),
-            };
+            let id = |reference: &str| node_id(project, state, reference);
             let candidates = candidates.iter().map(|it| id(it)).collect::<Result<_, Failure>>()?;
             let mut spec = Box::new(allocation::spec_from_proto(request, candidates)?);
             let node = Some(request.node.as_str()).filter(|node| !node.is_empty());
             let node = node.map(id).transpose()?;
-            let mut terms = Terms::default();
-            if let Some(project) = project {
-                check_for_project(project, state, &spec.owner, node)?;
-                project.clone_into(&mut spec.owner);
-                terms.own_nodes_only = true;
-            }
+            let terms = bind_to_project(project, state, &mut spec.owner, node)?;
             let body = CommandBody::CreateAllocation { allocation: new, spec, node };
             Ok::<_, Failure>(body.with_terms(terms, state.feature_level()))
         });
@@ -123,27 +122,19 @@ impl Api {
         reference: &str,
         body: impl FnOnce(AllocationId) -> CommandBody,
     ) -> Result<Option<AllocationId>, Failure> {
-        // Once it is renamed or gone, its name means nothing, or another one.
-        let look = |state: &State| {
-            let first = state.first_outcome(caller.command_id, caller.fingerprint);
-            let project = caller.project.as_deref();
-            let found = find(project, state, reference).and_then(|found| {
-                let node = found.outcome.node().and_then(|id| state.node(id));
-                node.map_or(Ok(()), |node| project::check_released(project, state, node))?;
-                Ok(found.id)
-            });
-            (first, found)
-        };
-        let accepted = match self.look(Freshness::Latest, look).await? {
-            (Some(first), _) => first?,
-            (None, found) => self.submit(caller, body(found?)).await?,
-        };
-        Ok(accepted.subject.and_then(|subject| subject.uuid()).map(AllocationId::new))
+        let project = caller.project.clone();
+        let project = project.as_deref();
+        let body =
+            |state: &State| changeable(project, state, find(project, state, reference)?).map(body);
+        let subject = self.submit_once(caller, body).await?;
+        Ok(subject.and_then(|subject| subject.uuid()).map(AllocationId::new))
     }
 
     /// One after a command that this member has applied.
     fn committed_allocation(&self, reference: &str) -> Result<v1::Allocation, Failure> {
-        self.ledger.look(|state| find(None, state, reference).map(allocation::to_proto))
+        self.ledger.look(|state| {
+            find(None, state, reference).map(|it| allocation::with_details(state, it))
+        })
     }
 
     async fn allocation_page(
@@ -169,14 +160,48 @@ impl Api {
             .filter(|it| is(&request.resource_class, &it.spec.resource_class))
             .filter(|it| is(&request.owner, &it.spec.owner))
             .filter(|it| is(&request.state, it.outcome.as_str()))
-            .map(|it| (it.id.as_uuid(), allocation::to_proto(it)));
+            .filter(|it| is(&request.group, state.membership(it.id).map_or("", |it| &it.group)))
+            .map(|it| (it.id.as_uuid(), allocation::with_details(&state, it)));
         let (allocations, next_page_token, revision) =
             page::fill_at(&state, &request.page_token, allocations, size);
         Ok(v1::ListAllocationsResponse { allocations, next_page_token, revision })
     }
 }
 
+fn node_id(project: Option<&str>, state: &State, reference: &str) -> Result<NodeId, Failure> {
+    match reference.parse::<NodeReference>()? {
+        reference if project.is_none() => reference.id(state),
+        reference => Ok(reference.find_for(project, state)?.id),
+    }
+}
+
+/// The id of an allocation that the caller may change.
+fn changeable(
+    project: Option<&str>,
+    state: &State,
+    allocation: &Allocation,
+) -> Result<AllocationId, Failure> {
+    let node = allocation.outcome.node().and_then(|id| state.node(id));
+    node.map_or(Ok(()), |node| project::check_released(project, state, node))?;
+    Ok(allocation.id)
+}
+
 /// A project allocates only for itself, and only its own nodes.
+fn bind_to_project(
+    project: Option<&str>,
+    state: &State,
+    owner: &mut String,
+    backfill: Option<NodeId>,
+) -> Result<Terms, Failure> {
+    let mut terms = Terms::default();
+    if let Some(project) = project {
+        check_for_project(project, state, owner, backfill)?;
+        project.clone_into(owner);
+        terms.own_nodes_only = true;
+    }
+    Ok(terms)
+}
+
 fn check_for_project(
     project: &str,
     state: &State,

@@ -1,9 +1,15 @@
 //! Allocations, as in Ironic: requests for any node that meets given requirements.
 
+mod group;
+mod shortage;
+
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::group::{Expiry, GROUP_SIZE_MAX, GroupRequest, Membership, Placement};
+pub(crate) use self::shortage::NO_NODE_FITS;
+pub use self::shortage::Shortage;
 use crate::model::ids::{AllocationId, NodeId, NodeName};
 use crate::model::json::JsonMap;
 use crate::model::node::Trait;
@@ -96,13 +102,19 @@ impl AllocationSpec {
             let reason = "is required: the resource class that the node must have";
             return Err(Invalid::new("spec.resource_class", "", reason));
         }
+        self.check_candidates()?;
+        let count = self.candidate_nodes.len();
+        if is_backfill && count > 0 {
+            let reason = "are given, but the node is named";
+            return Err(Invalid::new("spec.candidate_nodes", &count.to_string(), reason));
+        }
+        Ok(())
+    }
+
+    fn check_candidates(&self) -> Result<(), Invalid> {
         let count = self.candidate_nodes.len();
         if count > CANDIDATE_NODES_MAX {
             let reason = format!("are more than {CANDIDATE_NODES_MAX}");
-            return Err(Invalid::new("spec.candidate_nodes", &count.to_string(), reason));
-        }
-        if is_backfill && count > 0 {
-            let reason = "are given, but the node is named";
             return Err(Invalid::new("spec.candidate_nodes", &count.to_string(), reason));
         }
         Ok(())

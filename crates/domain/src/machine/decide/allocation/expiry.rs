@@ -1,0 +1,62 @@
+//! Renewal and expiry. Deadlines use the command's time, because the ledger's may be ahead.
+
+use std::collections::BTreeSet;
+
+use super::{existing, released};
+use crate::machine::decide::decision::Decision;
+use crate::machine::{Event, SealedEvent, State, Subject};
+use crate::model::allocation::Expiry;
+use crate::model::ids::AllocationId;
+use crate::model::{Invalid, Timestamp};
+
+/// Renews all allocations or none. One whose node is deployed needs no renewal, and is skipped.
+pub(crate) fn renew(
+    state: &State,
+    ids: &BTreeSet<AllocationId>,
+    ttl_seconds: Option<u32>,
+    now: Timestamp,
+) -> Decision {
+    let requested = ttl_seconds.map(|ttl| Expiry::after(now, ttl)).transpose()?;
+    let mut events = Vec::new();
+    for id in ids {
+        let node = existing(state, *id)?.outcome.node().and_then(|id| state.node(id));
+        let Some(before) = state.expiry(*id) else {
+            if requested.is_some() && node.is_none_or(|it| it.deployment.is_none()) {
+                let reason = "does not expire; only a new allocation can be given an expiry";
+                return Err(Invalid::new("allocation", &state.allocation_label(*id), reason).into());
+            }
+            continue;
+        };
+        let expiry = Some(requested.map_or_else(|| Expiry::after(now, before.ttl_seconds), Ok)?);
+        events.push((Subject::Allocation(*id), Event::AllocationExpiryChanged { expiry }));
+    }
+    Ok(events)
+}
+
+/// Ends those of the allocations that are still overdue. It starts no work on their machines.
+pub(crate) fn expire(
+    state: &State,
+    ids: &BTreeSet<AllocationId>,
+    now: Timestamp,
+) -> Vec<(Subject, Event)> {
+    let mut events = Vec::new();
+    for id in ids {
+        if let Some(node) = state.node_to_free(*id, now) {
+            events.push((Subject::Allocation(*id), Event::AllocationExpired {}));
+            events.extend(released(node));
+        }
+    }
+    events
+}
+
+/// Cancels the expiry for each node that `events` have given a deployment, by whichever order.
+pub(crate) fn cancellations(state: &State, events: &[SealedEvent]) -> Vec<(Subject, Event)> {
+    let deployed = events.iter().filter_map(|it| match (&it.record.subject, &it.record.event) {
+        (Subject::Node(id), Event::DeploymentRequested { .. }) => state.node(*id)?.allocation,
+        _ => None,
+    });
+    deployed
+        .filter(|id| state.expiry(*id).is_some())
+        .map(|id| (Subject::Allocation(id), Event::AllocationExpiryChanged { expiry: None }))
+        .collect()
+}
