@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bessemer_access::{Identity, NewToken, Role, token_hash};
+use bessemer_access::{Identity, NewToken, token_hash};
 use bessemer_proto::{message, v1};
 use serde_json::json;
 
@@ -65,7 +65,7 @@ pub(crate) enum TokenCommand {
 pub(crate) struct Issue {
     /// Name of the holder, recorded in the event history.
     name: String,
-    /// Role: admin, operator or reader.
+    /// Role: admin, operator, auditor or reader.
     #[arg(long)]
     role: String,
     /// Limit the token to the nodes that this project owns or leases.
@@ -112,8 +112,7 @@ impl Issue {
     async fn run(self, session: Result<Session, Failure>, format: Format) -> Result<(), Failure> {
         let Self { name, role, project, valid_for, offline } = self;
         let refused = |error: bessemer_access::InvalidIdentity| Failure::refused(error.to_string());
-        let role: Role = role.parse().map_err(refused)?;
-        let identity = Identity::try_new(role, &name, project.as_deref()).map_err(refused)?;
+        let identity = Identity::parse(&role, &name, project.as_deref()).map_err(refused)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let expires = valid_for.map(|valid_for| now.saturating_add(valid_for).as_secs());
         let new =
@@ -133,7 +132,7 @@ impl Issue {
         let token = message!(v1::AccessToken {
             sha256: token_hash(&new.token),
             name,
-            role: role.to_string(),
+            role,
             project: project.unwrap_or_default(),
             expires_at: expires
                 .and_then(|it| UNIX_EPOCH.checked_add(Duration::from_secs(it)))

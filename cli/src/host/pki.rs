@@ -36,7 +36,7 @@ pub(crate) struct Init {
 /// `bessemer pki issue`.
 #[derive(Debug, Args)]
 pub(crate) struct Issue {
-    /// Role: member, conductor, image-cache, agent, admin, operator or reader.
+    /// Role: member, conductor, image-cache, agent, admin, operator, auditor or reader.
     role: String,
     /// The name: a conductor's id, a member's number, or a person's name
     name: String,
@@ -96,10 +96,10 @@ impl Init {
 impl Issue {
     fn run(self) -> Result<(), Failure> {
         let refused = |error: &dyn std::fmt::Display| Failure::refused(error.to_string());
-        let role: Role = self.role.parse().map_err(|error| refused(&error))?;
-        let identity = Identity::try_new(role, &self.name, self.project.as_deref());
+        let role = self.role.as_str();
+        let identity = Identity::parse(role, &self.name, self.project.as_deref());
         let identity = identity.map_err(|error| refused(&error))?;
-        let listens = matches!(role, Role::Member | Role::Conductor | Role::ImageCache);
+        let listens = matches!(identity.role, Role::Member | Role::Conductor | Role::ImageCache);
         if listens && self.hosts.is_empty() {
             return Err(Failure::refused(format!(
                 "a {role} listens, so others must know it by its host"

@@ -9,6 +9,12 @@ const SCHEME: &str = "bessemer://";
 /// Longest name of anybody, as long as an actor in the history may be.
 const NAME_BYTES_MAX: usize = 200;
 
+/// The role of a reader who also gets events as they are stored, and can therefore verify them.
+///
+/// [`Role`] and [`Identity`] are released and exhaustive. An auditor is thus a [`Role::Reader`]
+/// whose name is qualified as `auditor/NAME`, which no other name can be.
+pub const AUDITOR: &str = "auditor";
+
 /// What somebody is here for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
@@ -83,7 +89,7 @@ impl FromStr for Role {
     fn from_str(text: &str) -> Result<Self, InvalidIdentity> {
         Self::ALL.into_iter().find(|role| role.as_str() == text).ok_or_else(|| InvalidIdentity {
             given: text.to_owned(),
-            reason: "is not a role; use one of admin, operator, reader, member, conductor, image-cache and agent",
+            reason: "is not a role; use one of admin, operator, auditor, reader, member, conductor, image-cache and agent",
         })
     }
 }
@@ -124,6 +130,40 @@ impl Identity {
         Ok(Self { role, name: name.to_owned(), project: project.map(str::to_owned) })
     }
 
+    /// Like [`Self::try_new`], for a role by its name, which may be [`AUDITOR`].
+    ///
+    /// # Errors
+    /// Also if the role is unknown, or an auditor has a project.
+    pub fn parse(role: &str, name: &str, project: Option<&str>) -> Result<Self, InvalidIdentity> {
+        if role == AUDITOR {
+            return Self::try_new(Role::Reader, name, project)?.into_auditor();
+        }
+        Self::try_new(role.parse()?, name, project)
+    }
+
+    pub(crate) fn into_auditor(self) -> Result<Self, InvalidIdentity> {
+        if let Some(given) = self.project {
+            let reason = "is a project, but an auditor reads the whole history; use `reader`";
+            return Err(InvalidIdentity { given, reason });
+        }
+        Ok(Self { role: Role::Reader, name: format!("{AUDITOR}/{}", self.name), project: None })
+    }
+
+    /// Whether the role is [`AUDITOR`].
+    #[must_use]
+    pub fn is_auditor(&self) -> bool {
+        self.role_and_name().0 == AUDITOR
+    }
+
+    /// The role and the name, as [`Self::parse`] takes them.
+    #[must_use]
+    pub fn role_and_name(&self) -> (&str, &str) {
+        match self.name.split_once('/') {
+            Some((AUDITOR, name)) if self.role == Role::Reader => (AUDITOR, name),
+            _ => (self.role.as_str(), &self.name),
+        }
+    }
+
     /// A person as an identity provider names them. The name never goes into a certificate, so it may have any letters, and what
     /// else an e-mail address can have. `/` is reserved for services.
     pub(crate) fn of_provider(
@@ -150,9 +190,10 @@ impl Identity {
     /// As a certificate has it: `bessemer://operator/bob?project=team-a`.
     #[must_use]
     pub fn uri(&self) -> String {
+        let (role, name) = self.role_and_name();
         match &self.project {
-            None => format!("{SCHEME}{}/{}", self.role, self.name),
-            Some(project) => format!("{SCHEME}{}/{}?project={project}", self.role, self.name),
+            None => format!("{SCHEME}{role}/{name}"),
+            Some(project) => format!("{SCHEME}{role}/{name}?project={project}"),
         }
     }
 
@@ -179,7 +220,8 @@ impl Identity {
 
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.role, self.name)?;
+        let (role, name) = self.role_and_name();
+        write!(f, "{role} {name}")?;
         match &self.project {
             None => Ok(()),
             Some(project) => write!(f, " of project {project}"),
@@ -202,7 +244,7 @@ impl FromStr for Identity {
             None => (rest, None),
             Some((name, query)) => (name, Some(query.strip_prefix("project=").ok_or_else(wrong)?)),
         };
-        Self::try_new(role.parse()?, name, project)
+        Self::parse(role, name, project)
     }
 }
 
@@ -216,6 +258,7 @@ mod tests {
             "bessemer://admin/alice",
             "bessemer://operator/bob?project=team-a",
             "bessemer://member/1",
+            "bessemer://auditor/carol",
             "bessemer://image-cache/cache-1.example.org",
         ] {
             assert_eq!(uri.parse::<Identity>().unwrap().uri(), uri);
@@ -228,6 +271,8 @@ mod tests {
             "bessemer://admin/",
             "bessemer://root/alice",
             "bessemer://admin/a/b",
+            "bessemer://reader/auditor/carol",
+            "bessemer://auditor/carol?project=team-a",
             "bessemer://admin/a b",
             "bessemer://admin/alice?project=",
             "bessemer://admin/alice?role=admin",

@@ -19,7 +19,7 @@ pub mod table;
 mod token;
 
 pub use guard::{Guard, SiteToken, Who};
-pub use identity::{Identity, InvalidIdentity, Role};
+pub use identity::{AUDITOR, Identity, InvalidIdentity, Role};
 pub use layer::GuardLayer;
 pub use limit::{RateLimit, RateLimits};
 pub use refusal::{Refusal, Refused};

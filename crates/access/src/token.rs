@@ -12,7 +12,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bessemer_wire::format_version::TextFormat;
 use sha2::{Digest, Sha256};
 
-use crate::{Identity, Role};
+use crate::{AUDITOR, Identity, Role};
 
 const FORMAT: TextFormat = TextFormat { name: "bessemer-tokens", version: 1 };
 
@@ -156,8 +156,8 @@ fn parse(text: &str) -> Result<Entries, String> {
 fn entry(line: &str) -> Result<([u8; 32], TokenEntry), String> {
     let mut words = line.split_whitespace();
     let (name, role) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-    let role: Role = role.parse().map_err(|error| format!("{error}"))?;
-    if !role.is_of_a_person() {
+    if role != AUDITOR && !role.parse::<Role>().map_err(|error| error.to_string())?.is_of_a_person()
+    {
         return Err(format!("`{role}` is a service role, which requires a certificate"));
     }
     let (mut project, mut expires_unix_seconds, mut hash) = (None, None, None);
@@ -181,7 +181,7 @@ fn entry(line: &str) -> Result<([u8; 32], TokenEntry), String> {
         }
     }
     let hash = hash.ok_or("it has no `sha256:`; `bessemer token issue` makes such lines")?;
-    let identity = Identity::try_new(role, name, project).map_err(|error| error.to_string())?;
+    let identity = Identity::parse(role, name, project).map_err(|error| error.to_string())?;
     Ok((hash, TokenEntry { identity, expires_unix_seconds }))
 }
 
@@ -212,7 +212,8 @@ impl NewToken {
             return None;
         }
         let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(random));
-        let mut line = format!("{} {}", identity.name, identity.role);
+        let (role, name) = identity.role_and_name();
+        let mut line = format!("{name} {role}");
         if let Some(project) = &identity.project {
             line.push_str(&format!(" project={project}"));
         }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use bessemer_client::Client;
 use bessemer_proto::v1::{Event, GetStatusRequest, ListEventsRequest};
+use bessemer_wire::ErrorCode;
 
 use super::archive::Archive;
 use super::chain::{Broken, Chain, Witness};
@@ -23,7 +24,12 @@ pub(super) async fn of_cluster(
     screen: &mut Screen,
     mut take: impl FnMut(&Chain, &Event) -> Result<(), Failure>,
 ) -> Result<Chain, Failure> {
-    let newest = client.get_status(GetStatusRequest {}).await?.revision;
+    let newest = match client.get_status(GetStatusRequest {}).await {
+        Err(error) if error.reason() == Some(ErrorCode::PermissionDenied.reason()) => {
+            return Err(cannot_verify(&error.to_string()));
+        }
+        status => status?.revision,
+    };
     let mut chain = Chain::default();
     while chain.revision() < newest {
         let page = client
@@ -43,6 +49,9 @@ pub(super) async fn of_cluster(
         for event in &page.events {
             if chain.revision() == newest {
                 break;
+            }
+            if event.masked {
+                return Err(cannot_verify("its events have masked secrets"));
             }
             chain.check(event).map_err(|error| broken(&error))?;
             take(&chain, event)?;
@@ -74,6 +83,13 @@ pub(super) fn of_file(
         take(&chain, &event)?;
     }
     Ok(chain)
+}
+
+fn cannot_verify(reason: &str) -> Failure {
+    Failure::refused(format!("this caller cannot verify the history: {reason}")).hint(
+        "use the role `auditor` or `admin`, without a project: `bessemer token issue NAME --role \
+         auditor`",
+    )
 }
 
 pub(super) fn broken(error: &Broken) -> Failure {

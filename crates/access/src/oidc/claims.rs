@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::{Config, InvalidOidc};
-use crate::{Identity, Role};
+use crate::{AUDITOR, Identity, Role};
 
 /// Where in a token things are said, and what groups mean here.
 #[derive(Debug)]
@@ -14,6 +14,8 @@ pub(super) struct Claims {
     groups: String,
     project: Option<String>,
     roles: BTreeMap<String, Role>,
+    /// The groups whose readers are auditors.
+    auditors: Vec<String>,
 }
 
 impl Claims {
@@ -29,7 +31,13 @@ impl Claims {
             return Err(invalid("", reason.to_owned()));
         }
         let mut roles = BTreeMap::new();
+        let mut auditors = Vec::new();
         for (group, role) in &config.roles {
+            if role == AUDITOR {
+                auditors.push(group.clone());
+                roles.insert(group.clone(), Role::Reader);
+                continue;
+            }
             let role: Role = role
                 .parse()
                 .map_err(|error| invalid(group, format!("has an unknown role: {error}")))?;
@@ -46,6 +54,7 @@ impl Claims {
             groups: config.groups_claim.clone(),
             project: config.project_claim.clone(),
             roles,
+            auditors,
         })
     }
 
@@ -64,11 +73,13 @@ impl Claims {
                     self.groups
                 )
             })?;
+        let is_auditor =
+            *role == Role::Reader && self.auditors.iter().any(|it| groups.contains(&it.as_str()));
         let project = match &self.project {
             None => None,
             Some(claim) => match texts(claims, claim).as_slice() {
                 [project] => Some(*project),
-                [] if *role == Role::Admin => None,
+                [] if *role == Role::Admin || is_auditor => None,
                 found => {
                     return Err(format!(
                         "`{name}` needs one project in `{claim}`, which holds {found:?}"
@@ -76,7 +87,9 @@ impl Claims {
                 }
             },
         };
+        // A project limits an auditor as it does an admin: neither can then verify the history.
         Identity::of_provider(*role, name, project)
+            .and_then(|it| if is_auditor && project.is_none() { it.into_auditor() } else { Ok(it) })
             .map_err(|error| format!("in the token, {error}"))
     }
 }
@@ -117,7 +130,8 @@ mod tests {
 
     #[test]
     fn groups_make_the_role_that_may_most() {
-        let roles = [("metal", "operator"), ("all", "reader"), ("root", "admin")];
+        let roles =
+            [("metal", "operator"), ("all", "reader"), ("root", "admin"), ("audit", "auditor")];
         let plain = Claims::new(&config(None, &roles)).unwrap();
         let bound = Claims::new(&config(Some("team"), &roles)).unwrap();
         let who = |claims: &Claims, groups: Value, team: Value| {
@@ -130,6 +144,7 @@ mod tests {
             (json!(["all", "metal", "staff"]), Some("operator ann")),
             (json!("all"), Some("reader ann")),
             (json!(["root", "all"]), Some("admin ann")),
+            (json!(["all", "audit"]), Some("auditor ann")),
             (json!(["staff"]), None),
             (json!(null), None),
             (json!([7]), None),
@@ -141,6 +156,8 @@ mod tests {
             ("all", json!("a"), Some("reader ann of project a")),
             ("all", json!(["a"]), Some("reader ann of project a")),
             ("all", json!(["a", "b"]), None),
+            ("audit", json!(null), Some("auditor ann")),
+            ("audit", json!("a"), Some("reader ann of project a")),
             ("all", json!(null), None),
             ("all", json!("a b"), None),
             ("root", json!(null), Some("admin ann")),

@@ -61,7 +61,8 @@ pub struct Config {
     /// The URL of an HTTP proxy for requests to the provider. The environment's proxy settings do not apply.
     #[serde(default)]
     pub proxy: Option<String>,
-    /// Maps groups to `admin`, `operator` or `reader`. The highest applies; a user in none of the groups is refused.
+    /// Maps groups to `admin`, `operator`, `auditor` or `reader`. The first of these applies; a
+    /// user in none of the groups is refused.
     pub roles: BTreeMap<String, String>,
     /// The claim that holds the groups.
     #[serde(default = "default_groups_claim")]

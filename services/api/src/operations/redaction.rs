@@ -29,6 +29,8 @@ pub(crate) static MESSAGES: LazyLock<DescriptorPool> = LazyLock::new(|| {
 pub(crate) enum Clearance {
     /// No logins or tokens in URLs, and no config drives. For readers, and for all on a page.
     Redacted,
+    /// As [`Self::Redacted`], but with events as they are stored. For auditors.
+    Audit,
     /// Nodes and requests as they were given, and events with masked secrets.
     Requests,
     /// Also events as they are stored: admins verify them, and conductors publish them.
@@ -41,6 +43,7 @@ impl Clearance {
             Who::Unasked(_) => Self::Records,
             // Agents, which get their own node's data by their token.
             Who::Nobody => Self::Requests,
+            Who::Known(identity) if identity.is_auditor() => Self::Audit,
             Who::Known(identity) => match identity.role {
                 Role::Reader => Self::Redacted,
                 Role::Admin | Role::Conductor if identity.project.is_none() => Self::Records,
@@ -49,9 +52,13 @@ impl Clearance {
         }
     }
 
+    pub(crate) const fn is_redacted(self) -> bool {
+        matches!(self, Self::Redacted | Self::Audit)
+    }
+
     /// A response of any RPC.
     pub(crate) fn message<M: Name + Default>(self, message: M) -> Result<M, Failure> {
-        if self != Self::Redacted {
+        if !self.is_redacted() {
             return Ok(message);
         }
         let redacted = MESSAGES.get_message_by_name(&M::full_name()).and_then(|descriptor| {
@@ -66,7 +73,7 @@ impl Clearance {
 
     /// The message of an error, if the caller must not see it as it is.
     pub(crate) fn error(self, message: &str) -> Option<String> {
-        Some(redact::text(message)).filter(|text| self == Self::Redacted && text != message)
+        Some(redact::text(message)).filter(|text| self.is_redacted() && text != message)
     }
 
     /// A template. Only admins, who send it back, see the secrets in its steps' arguments.
@@ -80,7 +87,7 @@ impl Clearance {
 
     /// Events, whose records are opaque to [`Self::message`].
     pub(crate) fn events(self, events: Vec<v1::Event>) -> Result<Vec<v1::Event>, Failure> {
-        if self == Self::Records {
+        if matches!(self, Self::Records | Self::Audit) {
             return Ok(events);
         }
         events.into_iter().map(event::masked).collect()

@@ -43,7 +43,7 @@ pub(super) async fn redact(
     next: Next,
 ) -> Response {
     let response = next.run(request).await;
-    if Clearance::of(&who) != Clearance::Redacted {
+    if !Clearance::of(&who).is_redacted() {
         return response;
     }
     let (mut parts, body) = response.into_parts();

@@ -59,14 +59,14 @@ pub enum SiteCommand {
 }
 
 impl SiteCommand {
-    pub(crate) const fn needs_level_7(&self) -> bool {
+    pub(crate) fn needs_level_7(&self) -> bool {
         matches!(
             self,
             Self::IssueJoinTokenAs { .. }
                 | Self::RevokeJoinToken { .. }
                 | Self::MoveHosts { .. }
                 | Self::SetReboot { .. }
-        )
+        ) || matches!(self, Self::IssueToken { grant, .. } if grant.role == "auditor")
     }
 }
 

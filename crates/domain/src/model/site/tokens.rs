@@ -17,7 +17,7 @@ const ID_DIGITS_MIN: usize = 8;
 pub struct Grant {
     /// The holder's name.
     pub name: String,
-    /// `admin`, `operator` or `reader`.
+    /// `admin`, `operator`, `reader` or, from feature level 7, `auditor`.
     pub role: String,
     /// The project to which the token is limited.
     pub project: Option<String>,

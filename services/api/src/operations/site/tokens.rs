@@ -40,7 +40,7 @@ impl Api {
             return Err(Invalid::new(
                 "token.role",
                 &grant.role,
-                "must be admin, operator or reader",
+                "must be admin, operator, auditor or reader",
             )
             .into());
         }
@@ -93,9 +93,10 @@ impl Api {
     /// The tokens in this member's token file, by hash.
     pub(crate) fn file_tokens(&self) -> BTreeMap<String, Grant> {
         let grant = |TokenEntry { identity, expires_unix_seconds, .. }| {
+            let (role, name) = identity.role_and_name();
             message!(Grant {
-                name: identity.name,
-                role: identity.role.to_string(),
+                name: name.to_owned(),
+                role: role.to_owned(),
                 project: identity.project,
                 expires_at: expires_unix_seconds
                     .map(|it| Timestamp::from_micros(it.saturating_mul(1_000_000))),
@@ -157,7 +158,7 @@ impl RuleSource for LedgerRules {
 }
 
 fn entry(grant: &Grant) -> Result<TokenEntry, InvalidIdentity> {
-    let identity = Identity::try_new(grant.role.parse()?, &grant.name, grant.project.as_deref())?;
+    let identity = Identity::parse(&grant.role, &grant.name, grant.project.as_deref())?;
     let expiry = grant.expires_at.map(|at| Duration::from_micros(at.as_micros()).as_secs());
     Ok(TokenEntry::new(identity, expiry))
 }
