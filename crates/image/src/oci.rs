@@ -49,12 +49,18 @@ struct Descriptor {
 struct Annotations {
     #[serde(default)]
     disktype: String,
+    #[serde(default, rename = "io.github.containers.compression.zstd")]
+    zstd: String,
 }
 
 #[derive(Debug, Deserialize)]
 struct Platform {
     #[serde(default)]
     architecture: String,
+    #[serde(default)]
+    os: String,
+    #[serde(default)]
+    variant: String,
 }
 
 #[derive(Debug, Deserialize)]
@@ -113,11 +119,27 @@ impl Document {
 
     /// The manifest of the image that an index has for machines of an `architecture`, by Linux's name for it or Go's; `None`
     /// for what is a manifest itself. Of several kinds of disk for one architecture the best one is taken, as Ironic does.
-    /// Attestations are no images.
+    /// After that, podman's order applies. Attestations are no images.
     ///
     /// # Errors
     /// When the index has no such image, or several that nothing tells apart: without an architecture, those of all count.
     pub fn image_for(&self, architecture: Option<&str>) -> Result<Option<Digest>, Refused> {
+        self.choose(architecture, false)
+    }
+
+    /// Like [`Self::image_for`], for a Linux container in an index that may also have disk images.
+    ///
+    /// # Errors
+    /// When the index has no image for the architecture.
+    pub fn container_for(&self, architecture: Option<&str>) -> Result<Option<Digest>, Refused> {
+        self.choose(architecture, true)
+    }
+
+    fn choose(
+        &self,
+        architecture: Option<&str>,
+        is_container: bool,
+    ) -> Result<Option<Digest>, Refused> {
         if self.manifests.is_empty() {
             return Ok(None);
         }
@@ -125,7 +147,8 @@ impl Document {
             self.manifests.iter().filter(|it| it.architecture() != "unknown").collect();
         let mut images = all.clone();
         if let Some(architecture) = architecture {
-            images.retain(|image| image.runs_on(architecture));
+            images
+                .retain(|image| image.runs_on(architecture) && (!is_container || image.is_linux()));
             if images.is_empty() {
                 let (architecture, images) = (shown(architecture), listed(&all, Descriptor::name));
                 return Err(Refused::OtherArchitecture { architecture, images });
@@ -133,10 +156,16 @@ impl Document {
         } else if images.iter().any(|image| image.architecture() != all[0].architecture()) {
             return Err(Refused::SeveralArchitectures { images: listed(&all, Descriptor::name) });
         }
-        let best = images.iter().map(|image| image.rank()).min();
-        images.retain(|image| Some(image.rank()) == best);
+        let best = images.iter().map(|image| image.rank(is_container)).min();
+        images.retain(|image| Some(image.rank(is_container)) == best);
         match images.as_slice() {
             [only] => parse_digest(&only.digest).map(Some),
+            // podman takes the first. Files that name no platform may be different systems.
+            [first, ..]
+                if is_container || (first.platform.is_some() && first.disk_type().is_empty()) =>
+            {
+                parse_digest(&first.digest).map(Some)
+            }
             images => Err(Refused::SeveralImages {
                 count: images.len(),
                 images: listed(images, Descriptor::name),
@@ -200,14 +229,49 @@ impl Descriptor {
         self.architecture().is_empty() || self.architecture() == go_name(architecture)
     }
 
-    /// The lower, the better.
-    fn rank(&self) -> usize {
-        let disk_type = self.annotations.as_ref().map_or("", |annotations| &annotations.disktype);
-        DISK_TYPES.iter().position(|known| *known == disk_type).unwrap_or(DISK_TYPES.len())
+    fn os(&self) -> &str {
+        self.platform.as_ref().map_or("", |platform| &platform.os)
+    }
+
+    fn is_linux(&self) -> bool {
+        ["", "linux"].contains(&self.os())
+    }
+
+    fn variant(&self) -> &str {
+        self.platform.as_ref().map_or("", |platform| &platform.variant)
+    }
+
+    fn disk_type(&self) -> &str {
+        self.annotations.as_ref().map_or("", |annotations| &annotations.disktype)
+    }
+
+    fn is_zstd(&self) -> bool {
+        self.annotations.as_ref().is_some_and(|annotations| annotations.zstd == "true")
+    }
+
+    /// The lower, the better. A variant that podman would not take comes last, the oldest first.
+    fn rank(&self, is_container: bool) -> impl Ord + Copy {
+        let kind = if is_container {
+            usize::from(!self.disk_type().is_empty())
+        } else {
+            DISK_TYPES.iter().position(|it| *it == self.disk_type()).unwrap_or(DISK_TYPES.len())
+        };
+        let platform = match (self.architecture(), self.variant()) {
+            ("arm64", "v8") => 0,
+            ("", _) => 2,
+            (_, "") => 1,
+            _ => 3,
+        };
+        (kind, !self.is_linux(), platform, self.variant(), !self.is_zstd())
     }
 
     fn name(&self) -> String {
-        format!("{} ({})", self.digest, self.architecture())
+        let os = if self.is_linux() { "" } else { self.os() };
+        let compression = if self.is_zstd() { "zstd" } else { "" };
+        let mut words =
+            vec![os, self.architecture(), self.variant(), self.disk_type(), compression];
+        words.retain(|word| !word.is_empty());
+        format!("{} ({})", self.digest, words.join(" "))
     }
 }
 
@@ -303,6 +367,35 @@ mod tests {
                 }
                 (found, _) => panic!("{found:?} for {architecture:?} of {images:?}"),
             }
+        }
+    }
+
+    #[test]
+    fn container_is_chosen_in_podmans_order() {
+        // Each entry is OS/ARCHITECTURE/VARIANT/ZSTD/DISKTYPE.
+        for (entries, architecture, expected) in [
+            ("linux/amd64/v2 linux/amd64 linux/arm64", "x86_64", Some(1)),
+            ("linux/amd64/v3 linux/amd64/v2", "x86_64", Some(1)),
+            ("linux/arm64 linux/arm64/v8", "aarch64", Some(1)),
+            ("linux/amd64 linux/amd64//true linux/amd64/v2/true", "x86_64", Some(1)),
+            ("linux/amd64 linux/amd64", "x86_64", Some(0)),
+            ("/ windows/amd64 linux/amd64", "x86_64", Some(2)),
+            ("linux/amd64///qemu linux/amd64", "x86_64", Some(1)),
+            ("windows/amd64 linux/arm64", "x86_64", None),
+        ] {
+            let manifests = entries.split(' ').enumerate().map(|(place, entry)| {
+                let part = |index| entry.split('/').nth(index).unwrap_or_default();
+                serde_json::json!({
+                    "digest": format!("sha256:{place:064}"),
+                    "platform": {"os": part(0), "architecture": part(1), "variant": part(2)},
+                    "annotations": {
+                        "io.github.containers.compression.zstd": part(3), "disktype": part(4),
+                    },
+                })
+            });
+            let index = serde_json::json!({"manifests": manifests.collect::<Vec<_>>()});
+            let found = parse(&index.to_string()).container_for(Some(architecture)).ok().flatten();
+            assert_eq!(found.map(|it| it.to_string().parse().unwrap()), expected, "{entries}");
         }
     }
 

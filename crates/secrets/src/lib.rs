@@ -8,12 +8,13 @@
 //! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod keys;
+mod pull_secret;
 mod registry;
 mod seal;
 mod unusable;
 
 pub use self::keys::{InvalidKeyRing, KeyRing, draw_key, generate_key};
-pub use self::registry::registry_login;
+pub use self::registry::{check_pull_secrets, explain_login, registry_login};
 pub use self::seal::{
     NotOpened, has_unsealed, keys_needed, opened, opened_instance_info, opened_step,
 };

@@ -1,9 +1,16 @@
 //! A node's login for an OCI registry.
 
+use std::sync::Arc;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use bessemer_domain::model::node::{JsonMap, Node};
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{Node, NodeSpec};
+use bessemer_domain::{CommandBody, Invalid};
+use serde_json::Value;
 
+use crate::pull_secret::PullSecret;
+use crate::seal::sealed;
 use crate::{KeyRing, NotOpened, opened, opened_instance_info};
 
 /// Ironic's key, in `instance_info` or `driver_info`.
@@ -19,54 +26,139 @@ pub fn registry_login(
     node: &Node,
     source: &str,
 ) -> Result<String, NotOpened> {
-    let Some(registry) = registry_of(source) else { return Ok(String::new()) };
+    Ok(choose(keys, node, source)?.login.map(|it| BASE64.encode(it)).unwrap_or_default())
+}
+
+/// Tells which of the node's pull secrets is used for `source`, and why the others are not.
+#[must_use]
+pub fn explain_login(keys: Option<&KeyRing>, node: &Node, source: &str) -> Option<String> {
+    Some(choose(keys, node, source).ok()?.notes.join("; ")).filter(|it| !it.is_empty())
+}
+
+#[derive(Default)]
+struct Choice {
+    login: Option<String>,
+    notes: Vec<String>,
+}
+
+fn choose(keys: Option<&KeyRing>, node: &Node, source: &str) -> Result<Choice, NotOpened> {
+    let mut choice = Choice::default();
+    let Some(repository) = repository_of(source) else { return Ok(choice) };
     let of_instance = opened_instance_info(keys, node.id, &node.spec.instance_info)?;
     let of_machine = opened(keys, node.id, &node.spec.driver_info)?;
     let is_lent = !node.spec.lessee.is_empty();
     // What `driver_info` holds is hidden from owners, too.
     let is_owned = !node.spec.owner.is_empty();
-    let held =
-        |info: &JsonMap, must_name| login(info.get(PULL_SECRET)?.as_str()?, &registry, must_name);
-    let found = held(&of_instance, is_lent).or_else(|| held(&of_machine, is_lent || is_owned));
-    Ok(found.unwrap_or_default())
-}
-
-/// The host in `oci://HOST/REPOSITORY`.
-fn registry_of(source: &str) -> Option<String> {
-    source.strip_prefix("oci://")?.split('/').next().map(str::to_ascii_lowercase)
-}
-
-/// The login for a registry, as `user:password` in base64. A pull secret is either that, or
-/// podman's file of logins in base64. `must_name` allows only the latter, because the user who
-/// deploys may choose the registry.
-fn login(secret: &str, registry: &str, must_name: bool) -> Option<String> {
-    let decoded = BASE64.decode(secret).unwrap_or_default();
-    match serde_json::from_slice::<JsonMap>(&decoded) {
-        Ok(logins) => Some(logins.get("auths")?.get(registry)?.get("auth")?.as_str()?.to_owned()),
-        // Metal3 sends it without base64.
-        Err(_) if secret.contains(':') => (!must_name).then(|| BASE64.encode(secret)),
-        Err(_) => (!must_name).then(|| secret.to_owned()),
+    for (field, info, is_hidden) in
+        [("instance_info", of_instance, is_lent), ("driver_info", of_machine, is_lent || is_owned)]
+    {
+        let found = info.get(PULL_SECRET).and_then(|it| examine(it, &repository, is_hidden));
+        if let Some((login, note)) = found.filter(|_| choice.login.is_none()) {
+            choice.login = login;
+            choice.notes.push(format!("{field}.{PULL_SECRET} {note}"));
+        }
     }
+    Ok(choice)
+}
+
+/// The secret's login, and an explanation. If the secret is hidden from the user who chooses the
+/// registry, only a login that names its registry is used, and no key is shown.
+fn examine(secret: &Value, repository: &str, is_hidden: bool) -> Option<(Option<String>, String)> {
+    Some(match PullSecret::parse(secret).transpose()? {
+        Err(_) if is_hidden => (None, "is invalid, and was not sent".into()),
+        Err(error) => (None, format!("was not sent, because it {error}")),
+        Ok(PullSecret::Login(_)) if is_hidden => {
+            (None, "was not sent: on a project's node it must be an auth file".into())
+        }
+        Ok(PullSecret::Login(login)) => (Some(login), "gave the login".into()),
+        Ok(PullSecret::File(file)) => match file.find(repository) {
+            Some((key, login)) => (Some(login.into()), format!("gave its login for {key}")),
+            None if is_hidden => (None, format!("has no login for {repository}")),
+            None => (
+                None,
+                format!("has no login for {repository}, only for {}", file.keys().join(", ")),
+            ),
+        },
+    })
+}
+
+/// `HOST/REPOSITORY` of an `oci://` source, without its tag and digest.
+fn repository_of(source: &str) -> Option<String> {
+    let (host, path) = source.strip_prefix("oci://")?.split_once('/')?;
+    Some(format!("{host}/{}", path.split([':', '@']).next()?))
+}
+
+/// Validates the pull secrets that a command sets. `stored` gives a node's present fields: a value
+/// from an earlier version does not block other changes.
+///
+/// # Errors
+/// [`Invalid`], without the secret.
+pub fn check_pull_secrets(
+    body: &CommandBody,
+    stored: impl Fn(NodeId) -> Option<Arc<NodeSpec>>,
+) -> Result<(), Invalid> {
+    let mut changed = NodeSpec::default();
+    let (node, spec) = match body.order() {
+        CommandBody::CreateNode { node, spec, .. } => (*node, &**spec),
+        CommandBody::UpdateNode { node, changes, .. } => {
+            changes.iter().for_each(|change| change.apply(&mut None, &mut changed));
+            (*node, &changed)
+        }
+        _ => return Ok(()),
+    };
+    for (field, value) in pull_secrets(spec).filter(|(_, value)| sealed(value).is_none()) {
+        if let Err(error) = PullSecret::parse(value)
+            && !stored(node).is_some_and(|it| pull_secrets(&it).any(|it| it == (field, value)))
+        {
+            return Err(Invalid::new(
+                &format!("spec.{field}.{PULL_SECRET}"),
+                "",
+                error.to_string(),
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn pull_secrets(spec: &NodeSpec) -> impl Iterator<Item = (&'static str, &Value)> {
+    let fields = [("driver_info", &spec.driver_info), ("instance_info", &spec.instance_info)];
+    fields.into_iter().filter_map(|(field, info)| Some((field, info.get(PULL_SECRET)?)))
 }
 
 #[cfg(test)]
 mod tests {
+    use bessemer_domain::model::node::FieldChange;
+    use serde_json::json;
+
     use super::*;
 
     #[test]
-    fn a_login_goes_to_its_registry_and_one_without_to_none_that_others_choose() {
-        let bare = BASE64.encode("me:word");
-        assert_eq!(login("me:word", "any", false).as_ref(), Some(&bare));
-        let file = format!(r#"{{"auths": {{"registry.example:5000": {{"auth": "{bare}"}}}}}}"#);
-        let named = BASE64.encode(file);
-        let (own, other) = ("registry.example:5000", "elsewhere.example");
-        for must_name in [false, true] {
-            assert_eq!(login(&named, own, must_name), Some(bare.clone()));
-            assert_eq!(login(&named, other, must_name), None);
+    fn hidden_secret_is_used_only_for_the_registry_that_it_names() {
+        let file = json!({ "auths": { "own:5000": { "auth": BASE64.encode("me:word") } } });
+        let bare = json!("me:word");
+        for (secret, source, is_hidden, is_sent, note) in [
+            (&file, "oci://Own:5000/os/debian:12", true, true, "its login for own:5000"),
+            (&file, "oci://other/os@sha256:1", false, false, "other/os, only for own:5000"),
+            (&file, "oci://other/os", true, false, "no login for other/os"),
+            (&bare, "oci://other/os", false, true, "gave the login"),
+            (&bare, "oci://other/os", true, false, "must be an auth file"),
+        ] {
+            let found = examine(secret, &repository_of(source).unwrap(), is_hidden).unwrap();
+            assert_eq!(found.0.as_deref(), is_sent.then_some("me:word"));
+            assert!(found.1.ends_with(note), "{}", found.1);
         }
-        assert_eq!(login(&bare, other, false), Some(bare.clone()));
-        assert_eq!(login(&bare, own, true), None);
-        assert_eq!(registry_of("oci://Registry.example:5000/os/debian:12").unwrap(), own);
-        assert_eq!(registry_of("https://registry.example:5000/debian.qcow2"), None);
+        assert_eq!(repository_of("https://own:5000/debian.qcow2"), None);
+    }
+
+    #[test]
+    fn invalid_secret_is_refused_unless_the_node_has_it_already() {
+        let change = FieldChange::DriverInfoKey(PULL_SECRET.into(), Some("{".into()));
+        let mut spec = NodeSpec::default();
+        change.apply(&mut None, &mut spec);
+        let node = NodeId::new(Default::default());
+        let body = CommandBody::UpdateNode { node, expected_version: None, changes: vec![change] };
+        let invalid = check_pull_secrets(&body, |_| None).unwrap_err();
+        assert_eq!(invalid.field, "spec.driver_info.image_pull_secret");
+        check_pull_secrets(&body, |_| Some(spec.clone().into())).unwrap();
     }
 }

@@ -8,7 +8,7 @@ use percent_encoding::percent_decode_str;
 use url::Url;
 
 use crate::error::PrepareError;
-use crate::fetch::Origins;
+use crate::fetch::{Origins, parse_url};
 
 /// The site setting that lists the prefixes.
 pub(crate) const SETTING: &str = "projects.sources";
@@ -58,7 +58,7 @@ impl Access {
 
 /// Whether `source` is `prefix` or lies below it. A prefix ends with a whole part of the path.
 fn covers(prefix: &str, source: &str) -> bool {
-    let normalized = |text: &str| Url::parse(text).map(String::from);
+    let normalized = |text: &str| parse_url(text).map(String::from);
     let (Ok(prefix), Ok(source)) = (normalized(prefix), normalized(source)) else { return false };
     let Some(rest) = source.strip_prefix(&prefix) else { return false };
     let is_repository = prefix.strip_prefix("oci://").is_some_and(|it| it.contains('/'));
@@ -89,6 +89,8 @@ mod tests {
             ("https://a/red/", "https://a/red/..%2fblue/x.raw", false),
             ("https://a/red/", "https://a/red/..;/blue/x.raw", false),
             ("s3://images", "s3://images/x.raw", true),
+            ("s3://images/red", "s3://images/red/x?/../../blue/x.raw", false),
+            ("s3://images/red", "s3://images/red?x", false),
             ("s3://images", "s3://images-2/x.raw", false),
             ("oci://r/red/os", "oci://r/red/os:9", true),
             ("oci://r/red/os", "oci://r/red/os@sha256:ab", true),

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use crate::access::Access;
 use crate::catalogue::Key;
 use crate::error::PrepareError;
-use crate::fetch::{Origins, S3_SCHEME, UPLOADS};
+use crate::fetch::{Origins, S3_SCHEME, UPLOADS, parse_url};
 use crate::glance::{GLANCE_SCHEME, image_id};
 use crate::registry::{PullSecret, Reference};
 
@@ -282,7 +282,7 @@ fn source(text: &str) -> Result<(Source, String), PrepareError> {
         let name = reference.name().to_owned();
         return Ok((Source::Oci(reference), name));
     }
-    let mut url = Url::parse(text).map_err(|error| refused(format!("not a URL: {error}")))?;
+    let mut url = parse_url(text).map_err(|error| refused(format!("not a URL: {error}")))?;
     let file_name = last_segment(&url);
     if url.password().is_some() {
         let message = "it holds a password, which would be kept; the cache's [[http.credentials]] \
@@ -359,15 +359,17 @@ fn parse_checksum(field: &'static str, value: &str) -> Result<Checksum, PrepareE
         let digest = Digest::parse(value).map_err(|error| refused(error.to_string()))?;
         return Ok(Checksum::Digest(digest));
     }
-    match Url::parse(value) {
+    match parse_url(value) {
         Ok(url) if url.password().is_some() => Err(PrepareError::ChecksumInvalid {
             field,
             value: url.host_str().unwrap_or_default().to_owned(),
             message: "it holds a password; the cache's [[http.credentials]] are the place for it"
                 .to_owned(),
         }),
-        Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(Checksum::Listed(url)),
-        Ok(_) => Err(refused("a checksum file is fetched by http or https".to_owned())),
+        Ok(url) if matches!(url.scheme(), "http" | "https" | S3_SCHEME) => {
+            Ok(Checksum::Listed(url))
+        }
+        Ok(_) => Err(refused("a checksum file is fetched by http, https or s3".to_owned())),
         Err(error) => Err(refused(format!("not a URL: {error}"))),
     }
 }

@@ -17,6 +17,7 @@ use crate::catalogue::Key;
 use crate::error::PrepareError;
 use crate::fetch::{
     FetchError, Origins, S3_SCHEME, check_source, fetch_small, open_source, remote_version,
+    with_retries,
 };
 use crate::registry;
 use crate::request::{Checksum, ImageSpec, MD5_REFUSED, Request, Source, glance_image};
@@ -32,7 +33,8 @@ pub(crate) async fn request(
     if let Some(id) = glance_image(&spec.source) {
         spec.source = format!("glance://{id}");
         let complete = async {
-            let record = shared.origins.glance()?.record(id, access.project()).await?;
+            let glance = shared.origins.glance()?;
+            let record = with_retries(|| glance.record(id, access.project())).await?;
             record.complete(&mut spec).map_err(FetchError::Permanent)
         };
         shared.origins.in_time(complete).await.map_err(|error| error.of_source(&spec.source))?;
@@ -95,15 +97,19 @@ pub(crate) fn warn_of_md5(request: &Request, expected: Option<Digest>) {
 fn check_configured(shared: &Shared, request: &Request) -> Result<(), PrepareError> {
     match &request.source {
         Source::File(path) => check_source(shared, path),
-        Source::Http(url) if url.scheme() == S3_SCHEME && !shared.origins.has_s3() => {
-            Err(PrepareError::InvalidField {
-                field: "image.source",
-                value: request.spec.source.clone(),
-                message: "the image cache has no [s3] in its configuration".to_owned(),
-            })
+        Source::Http(url) if url.scheme() == S3_SCHEME => {
+            require_s3(shared, "image.source", &request.spec.source)
         }
         Source::Http(_) | Source::Oci(_) => Ok(()),
     }
+}
+
+fn require_s3(shared: &Shared, field: &'static str, value: &str) -> Result<(), PrepareError> {
+    if shared.origins.has_s3() {
+        return Ok(());
+    }
+    let message = "the image cache has no [s3] in its configuration".to_owned();
+    Err(PrepareError::InvalidField { field, value: value.to_owned(), message })
 }
 
 async fn local_version(
@@ -125,6 +131,10 @@ async fn local_version(
 
 /// The source's digest in a checksum file.
 async fn listed(shared: &Shared, request: &Request, url: &Url) -> Result<Digest, PrepareError> {
+    if url.scheme() == S3_SCHEME {
+        request.access.require(url.as_str())?;
+        require_s3(shared, "image.checksum", url.as_str())?;
+    }
     let origins = request.access.origins(&shared.origins, url.as_str(), url);
     let file = fetch_small(&origins, url, MAX_CHECKSUM_FILE_BYTES as u64, None).await?;
     let invalid = |message| PrepareError::ChecksumInvalid {

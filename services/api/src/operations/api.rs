@@ -144,7 +144,9 @@ impl Api {
 
     /// The command as it enters the log: checked, and with its secrets sealed.
     pub(super) fn sealed(&self, caller: Caller, mut body: CommandBody) -> Result<Command, Invalid> {
-        mask::check_no_login(&body)?;
+        mask::check_no_login(body.order())?;
+        let stored = |id| self.ledger.look(|state| Some(Arc::clone(&state.node(id)?.spec)));
+        bessemer_secrets::check_pull_secrets(&body, stored)?;
         if let Some(keys) = &self.keys {
             keys.seal(&mut body)?;
         }

@@ -22,9 +22,6 @@ use super::{agent_task, boot_agent, survey};
 /// Looks up which container the deployment's tag means. A conductor that takes over before that was recorded looks anew.
 pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let deployment = deployment_of(context, job)?;
-    if let Some(container) = deployment.container {
-        return Ok(StepResult::Pinned(container));
-    }
     let image = image_of(&deployment.spec)?;
     let node = node_of(context, job)?;
     let request = PinContainerRequest {
@@ -32,8 +29,30 @@ pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Fail
         pull_secret: pull_secret(context, &node, image)?,
         access: source_access(context, &node),
     };
-    let container = job.persist(async || context.images.pin_container(&request).await).await?;
-    Ok(StepResult::Pinned(pinned_from_proto(container)))
+    let container = match deployment.container {
+        Some(container) => container,
+        None => pinned_from_proto(
+            job.persist(async || context.images.pin_container(&request).await).await?,
+        ),
+    };
+    // The next step stops the running system, so find out now whether the registry has an image
+    // for this machine.
+    let resolve = async |architecture: &str| {
+        let request = GetContainerManifestRequest {
+            source: format!("oci://{}", container.reference),
+            pull_secret: request.pull_secret.clone(),
+            architecture: architecture.to_owned(),
+            access: request.access.clone(),
+        };
+        job.persist(async || context.images.container_manifest(&request).await).await
+    };
+    let known = architecture(&node, node.inventory.as_deref());
+    if !known.is_empty() {
+        resolve(known).await?;
+    } else if let Err(failure) = resolve("x86_64").await {
+        resolve("aarch64").await.map_err(|_| failure)?;
+    }
+    Ok(StepResult::Pinned(container))
 }
 
 /// Has the image caches fetch the container's blobs, and the agent install it from there.

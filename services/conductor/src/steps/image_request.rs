@@ -3,13 +3,13 @@
 use bessemer_domain::model::node::{DeploymentSpec, ImageSpec, Node};
 use bessemer_domain::{FeatureLevel, Reason};
 use bessemer_proto::v1::{PrepareImageRequest, SourceAccess};
-use bessemer_secrets::registry_login;
+use bessemer_secrets::{explain_login, registry_login};
 use bessemer_wire::deployment::image_spec_to_proto;
 use bessemer_wire::source_access;
 use serde_json::Value;
 
-use super::context::Context;
-use super::job::Failure;
+use super::context::{Context, node_of};
+use super::job::{Failure, Job};
 
 /// The login for the image's registry: that of the instance, else that of the machine; empty when there is none, or the
 /// image is in no registry.
@@ -20,6 +20,18 @@ pub(super) fn pull_secret(
 ) -> Result<String, Failure> {
     registry_login(context.settings.keys.as_ref(), node, &image.source)
         .map_err(|error| Failure::new(Reason::SecretNotOpened, error.to_string()))
+}
+
+/// Adds to a registry's refusal which of the node's pull secrets was used, or why none was.
+pub(super) fn with_login_explained(context: &Context, job: &Job, mut failure: Failure) -> Failure {
+    if failure.reason == Reason::ImageSourceRefused.as_str()
+        && let Ok(node) = node_of(context, job)
+        && let Some(image) = node.deployment.as_ref().and_then(|it| it.spec.image.as_ref())
+        && let Some(note) = explain_login(context.settings.keys.as_ref(), &node, &image.source)
+    {
+        failure.message = format!("{}. The node's {note}", failure.message);
+    }
+    failure
 }
 
 /// The rights with which the sources of the node's deployment are fetched.

@@ -8,6 +8,7 @@ use bessemer_runtime::trace::{self};
 use tracing::Instrument;
 
 use super::context::{Context, begun_here, node_of};
+use super::image_request::with_login_explained;
 use super::job::{Failure, Job};
 use super::{
     agent_task, config_drive, container, deadline, erase, firmware, first_boot, hardware, image,
@@ -55,7 +56,8 @@ async fn from_report_to_report(context: &Context, job: &Job) {
     context.progress.clear(job.node);
     let last = match outcome {
         Some(Ok(result)) => StepReport::Completed(Box::new(result)),
-        Some(Err(Failure { reason, message })) => {
+        Some(Err(failure)) => {
+            let Failure { reason, message } = with_login_explained(context, job, failure);
             StepReport::Failed { reason, message: masked(&message) }
         }
         None => timed_out(context, job),

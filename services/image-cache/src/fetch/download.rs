@@ -11,8 +11,7 @@ use http::{HeaderMap, HeaderValue, StatusCode, header};
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
-use super::{FetchError, Origins};
-use crate::access::SETTING;
+use super::{FetchError, Origins, refusal};
 use crate::error::PrepareError;
 
 /// Attempts in a row that bring no new byte before the source counts as gone: with the pauses below
@@ -236,11 +235,15 @@ impl Download {
     }
 
     async fn request(&mut self) -> Result<(), Attempt> {
-        let response =
-            self.origins.get(&self.url, self.headers()).await.map_err(|error| match error {
-                FetchError::Transient(_) => Attempt::Again(error.of_source(&self.url)),
-                FetchError::Permanent(_) => Attempt::Final(error.of_source(&self.url)),
-            })?;
+        let mut response = self.origins.get(&self.url, self.headers(true)).await;
+        // Glance refuses a range if its store, such as Ceph or Swift, has none.
+        let refusals = [StatusCode::BAD_REQUEST, StatusCode::NOT_IMPLEMENTED];
+        if self.position_bytes > 0
+            && response.as_ref().is_ok_and(|it| refusals.contains(&it.status()))
+        {
+            response = self.origins.get(&self.url, self.headers(false)).await;
+        }
+        let response = response.map_err(|error| self.failed(error))?;
         if let Some(pause) = retry_after(&response) {
             if pause > RETRY_AFTER_MAX {
                 let (status, seconds) = (response.status(), pause.as_secs());
@@ -254,7 +257,13 @@ impl Download {
             }
             self.retry_after = pause;
         }
-        self.check_status(response.status())?;
+        let is_rest = self.position_bytes > 0
+            && [StatusCode::PARTIAL_CONTENT, StatusCode::RANGE_NOT_SATISFIABLE]
+                .contains(&response.status());
+        if response.status() != StatusCode::OK && !is_rest {
+            let error = refusal::explain(&self.origins, &self.url, response).await;
+            return Err(self.failed(error));
+        }
         self.check_same(&response)?;
         self.skip_bytes = if response.status() == StatusCode::OK { self.position_bytes } else { 0 };
         self.body = Some(match response.status() {
@@ -265,12 +274,13 @@ impl Download {
         Ok(())
     }
 
-    fn headers(&self) -> HeaderMap {
+    fn headers(&self, with_range: bool) -> HeaderMap {
         let mut headers = HeaderMap::new();
         if let Some(accept) = self.accept {
             headers.insert(header::ACCEPT, HeaderValue::from_static(accept));
         }
-        if self.position_bytes > 0
+        if with_range
+            && self.position_bytes > 0
             && let Ok(range) = format!("bytes={}-", self.position_bytes).try_into()
         {
             headers.insert(header::RANGE, range);
@@ -281,40 +291,10 @@ impl Download {
         headers
     }
 
-    fn check_status(&self, status: StatusCode) -> Result<(), Attempt> {
-        match status {
-            StatusCode::OK => Ok(()),
-            StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE
-                if self.position_bytes > 0 =>
-            {
-                Ok(())
-            }
-            StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => {
-                Err(Attempt::Again(unreachable(&self.url, format!("the server returned {status}"))))
-            }
-            status if status.is_server_error() => {
-                Err(Attempt::Again(unreachable(&self.url, format!("the server returned {status}"))))
-            }
-            status if self.origins.is_anonymous && status.is_client_error() => {
-                Err(Attempt::Final(PrepareError::SourceRefused {
-                    source_url: self.url.to_string(),
-                    message: format!(
-                        "the server returned {status} to a request without a login. A project gets \
-                         the site's login only for the prefixes in the site setting {SETTING}, \
-                         also if an operator rebuilds its deployment"
-                    ),
-                }))
-            }
-            StatusCode::UNAUTHORIZED => Err(Attempt::Final(PrepareError::SourceRefused {
-                source_url: self.url.to_string(),
-                message: format!(
-                    "the server returned {status}; set credentials in [[http.credentials]] of the cache's configuration or, for a registry, in image_pull_secret. They are sent without TLS only if http.insecure_registries names it"
-                ),
-            })),
-            status => Err(Attempt::Final(PrepareError::SourceRefused {
-                source_url: self.url.to_string(),
-                message: format!("the server returned {status}"),
-            })),
+    fn failed(&self, error: FetchError) -> Attempt {
+        match error {
+            FetchError::Transient(_) => Attempt::Again(error.of_source(&self.url)),
+            FetchError::Permanent(_) => Attempt::Final(error.of_source(&self.url)),
         }
     }
 
@@ -370,6 +350,20 @@ impl Download {
             limit_bytes: self.limit_bytes,
         })
     }
+}
+
+/// Retries a request after transient errors, with the backoff of a download.
+pub(crate) async fn with_retries<T, F: Future<Output = Result<T, FetchError>>>(
+    request: impl Fn() -> F,
+) -> Result<T, FetchError> {
+    for attempt in 0..MAX_ATTEMPTS - 1 {
+        match request().await {
+            Err(FetchError::Transient(error)) => tracing::info!(error, "request failed, retrying"),
+            result => return result,
+        }
+        tokio::time::sleep(FIRST_PAUSE * 2_u32.pow(attempt)).await;
+    }
+    request().await
 }
 
 /// Fetches a small file whole, at most `limit_bytes` of it; `accept` says of which types it may be.

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_runtime::tls::{client_with, public_verifier};
 use http::{HeaderMap, StatusCode, header};
 use reqwest::redirect::Policy;
@@ -15,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use url::Url;
 
 use super::FetchError;
+use super::refusal::{FromTokenServer, read_start};
 use super::s3::{S3Config, Store};
 use crate::access::Access;
 use crate::glance::{self, Glance, GlanceConfig};
@@ -28,7 +31,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The default idle timeout for image servers.
 const TIMEOUT_SECONDS: u64 = 30;
 /// Longest answer of a token server, in bytes.
-const TOKEN_ANSWER_BYTES_MAX: u64 = 1 << 20;
+const TOKEN_ANSWER_BYTES_MAX: usize = 1 << 20;
+/// The user name of a login whose password is an identity token.
+const TOKEN_USER: &str = "<token>";
 
 const REDIRECTS_MAX: usize = 10;
 
@@ -227,13 +232,13 @@ impl Origins {
         self.in_time(Box::pin(async {
             match glance::image_id(url) {
                 Some(image) => self.glance()?.download(image, headers).await,
-                None => Ok(self.get_http(url, headers).await?),
+                None => self.get_http(url, headers).await,
             }
         }))
         .await
     }
 
-    async fn get_http(&self, url: &Url, headers: HeaderMap) -> reqwest::Result<Response> {
+    async fn get_http(&self, url: &Url, headers: HeaderMap) -> Result<Response, FetchError> {
         let Some(access) = &self.grantee else { return self.send(url, headers).await };
         let mut next = url.clone();
         for _ in 0..REDIRECTS_MAX {
@@ -255,8 +260,9 @@ impl Origins {
         if self.grantee.is_some() { &self.direct_client } else { &self.client }
     }
 
-    /// Sends a request, and repeats it with a token if the server asks for one.
-    async fn send(&self, url: &Url, headers: HeaderMap) -> reqwest::Result<Response> {
+    /// Sends a request, and repeats it with a token if the server asks for one. If the token
+    /// server fails, its response is returned.
+    async fn send(&self, url: &Url, headers: HeaderMap) -> Result<Response, FetchError> {
         let response = self.request(url).headers(headers.clone()).send().await?;
         // A server that the first one points to speaks for itself only.
         let is_asked = response.url().origin() == url.origin();
@@ -266,18 +272,19 @@ impl Origins {
         let challenge = response.headers().get(header::WWW_AUTHENTICATE);
         let challenge = challenge.and_then(|value| Challenge::parse(value.to_str().ok()?));
         let Some(challenge) = challenge else { return Ok(response) };
-        match self.fetch_token(url, &challenge).await? {
-            Some((token, lifetime)) => {
-                self.tokens().insert(token_scope(url), (token.clone(), Instant::now() + lifetime));
-                self.source_client()
-                    .get(url.clone())
-                    .bearer_auth(token)
-                    .headers(headers)
-                    .send()
-                    .await
-            }
-            None => Ok(response),
+        let Some(request) = self.token_request(url, &challenge) else { return Ok(response) };
+        let mut granted = request.send().await?;
+        if !granted.status().is_success() {
+            granted.extensions_mut().insert(FromTokenServer);
+            return Ok(granted);
         }
+        let body = read_start(granted, TOKEN_ANSWER_BYTES_MAX).await?;
+        let token = serde_json::from_slice(&body).ok().and_then(Token::into_text_and_lifetime);
+        let (token, lifetime) = token.ok_or_else(|| {
+            FetchError::Transient("the response of its token server has no token".to_owned())
+        })?;
+        self.tokens().insert(token_scope(url), (token.clone(), Instant::now() + lifetime));
+        Ok(self.source_client().get(url.clone()).bearer_auth(token).headers(headers).send().await?)
     }
 
     fn tokens(&self) -> MutexGuard<'_, BTreeMap<String, (String, Instant)>> {
@@ -286,31 +293,19 @@ impl Origins {
 
     /// The token that the server of `asked` wants to see. Who the cache is follows from that server, and not from the one
     /// that it names: anybody can name one that knows the cache.
-    async fn fetch_token(
-        &self,
-        asked: &Url,
-        challenge: &Challenge,
-    ) -> reqwest::Result<Option<(String, Duration)>> {
+    fn token_request(&self, asked: &Url, challenge: &Challenge) -> Option<RequestBuilder> {
         let url = challenge.token_url();
         if !is_private(&url) && !self.is_named_insecure(asked) {
             tracing::info!(%url, "requesting a token requires TLS");
-            return Ok(None);
+            return None;
         }
-        let request = self.with_credentials(self.client.get(url.clone()), asked);
-        let mut response = request.send().await?;
-        if !response.status().is_success() {
-            tracing::info!(%url, status = %response.status(), "no token");
-            return Ok(None);
-        }
-        let mut answer = Vec::new();
-        while let Some(piece) = response.chunk().await? {
-            answer.extend_from_slice(&piece);
-            if answer.len() as u64 > TOKEN_ANSWER_BYTES_MAX {
-                return Ok(None);
-            }
-        }
-        let token = serde_json::from_slice::<Token>(&answer).ok();
-        Ok(token.and_then(Token::into_text_and_lifetime))
+        let Some(token) = self.login_for(asked).filter(|it| it.username == TOKEN_USER) else {
+            return Some(self.with_credentials(self.client.get(url), asked));
+        };
+        // A redirect would take the form along.
+        let (url, form) = challenge.exchange(&token.password);
+        let request = self.direct_client.post(url).body(form);
+        Some(request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded"))
     }
 
     /// A request for a URL, with the token or the credentials for its server. A redirection to
@@ -332,14 +327,45 @@ impl Origins {
 
     /// Tells who the cache is to the server of `url`, if it is somebody there.
     fn with_credentials(&self, request: RequestBuilder, url: &Url) -> RequestBuilder {
-        match self.credentials.iter().find(|credentials| credentials.are_for(url)) {
-            Some(Credentials { username, password, .. })
-                if is_private(url) || self.is_named_insecure(url) =>
-            {
-                request.basic_auth(username, Some(password))
-            }
-            Some(_) | None => request,
+        match self.login_for(url).filter(|it| it.username != TOKEN_USER) {
+            Some(login) => request.basic_auth(&login.username, Some(&login.password)),
+            None => request,
         }
+    }
+
+    fn login_for(&self, url: &Url) -> Option<&Credentials> {
+        let is_safe = is_private(url) || self.is_named_insecure(url);
+        self.credentials.iter().find(|it| is_safe && it.are_for(url))
+    }
+
+    /// Tells which login a refused request had, and what to do about it.
+    pub(super) fn login_advice(&self, url: &Url) -> &'static str {
+        match self.login_for(url) {
+            Some(Credentials { host: None, .. }) => {
+                "the login of image_pull_secret was sent; check it and its rights"
+            }
+            Some(_) => {
+                "the login in the cache's [[http.credentials]] was sent; check it and its rights"
+            }
+            None if self.has_login_for(url) => {
+                "the login in [[http.credentials]] was not sent, because the server has no TLS and \
+                 http.insecure_registries does not name it"
+            }
+            None => {
+                "no login was sent; set credentials in [[http.credentials]] of the cache's \
+                 configuration or, for a registry, in image_pull_secret"
+            }
+        }
+    }
+
+    /// The secrets that a server may repeat in its response to a request for `url`.
+    pub(super) fn secrets_sent(&self, url: &Url) -> Vec<String> {
+        let mut secrets = Vec::new();
+        if let Some(Credentials { username, password, .. }) = self.login_for(url) {
+            secrets.extend([BASE64.encode(format!("{username}:{password}")), password.clone()]);
+        }
+        secrets.extend(self.tokens().get(&token_scope(url)).map(|(token, _)| token.clone()));
+        secrets
     }
 
     fn is_named_insecure(&self, url: &Url) -> bool {

@@ -70,8 +70,25 @@ impl Store {
         let key = percent_encoding::percent_decode_str(key).decode_utf8().ok()?;
         let credentials = credentials(&self.config)
             .inspect_err(|error| tracing::warn!(error, "request to S3 not signed"));
-        Some(bucket.get_object(credentials.ok().flatten().as_ref(), &key).sign(VALID_FOR))
+        let credentials = credentials.ok().flatten();
+        let mut request = bucket.get_object(credentials.as_ref(), &key);
+        if let Some(version) = object.query().and_then(|it| it.strip_prefix("versionId=")) {
+            let version = percent_encoding::percent_decode_str(version).decode_utf8().ok()?;
+            request.query_mut().insert("versionId", version);
+        }
+        Some(request.sign(VALID_FOR))
     }
+}
+
+/// Parses a source's URL. In an `s3://` URL, `#` and `?` belong to the key, except in a final
+/// `?versionId=ID`.
+pub(crate) fn parse_url(text: &str) -> Result<Url, url::ParseError> {
+    let url = Url::parse(text)?;
+    if url.scheme() != super::S3_SCHEME {
+        return Ok(url);
+    }
+    let (object, version) = text.split_at(text.rfind("?versionId=").unwrap_or(text.len()));
+    Url::parse(&(object.replace('#', "%23").replace('?', "%3F") + version))
 }
 
 fn credentials(config: &S3Config) -> Result<Option<Credentials>, String> {
@@ -136,6 +153,13 @@ mod tests {
         assert!(query["X-Amz-Credential"].ends_with("/eu/s3/aws4_request"), "{query:?}");
         assert_eq!(query["X-Amz-Signature"].len(), 64);
         assert!(!url.as_str().contains("secret"));
+    }
+
+    #[test]
+    fn key_is_not_cut_and_a_version_is_requested() {
+        let object = parse_url("s3://images/a#1?b.raw?versionId=x+y").unwrap();
+        let url = Store::new(&config(false)).unwrap().signed(&object).unwrap();
+        assert_eq!(url.as_str(), "https://s3.example:9000/images/a%231%3Fb.raw?versionId=x%2By");
     }
 
     #[test]

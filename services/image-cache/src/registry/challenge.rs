@@ -44,6 +44,17 @@ impl Challenge {
         matches!(realm.scheme(), "http" | "https").then_some(Self { realm, parameters })
     }
 
+    /// The URL and the form with which an identity token is exchanged for a token (OAuth 2).
+    pub(crate) fn exchange(&self, identity_token: &str) -> (Url, String) {
+        let form = url::form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(self.token_url().query_pairs())
+            .append_pair("grant_type", "refresh_token")
+            .append_pair("refresh_token", identity_token)
+            .append_pair("client_id", "bessemer")
+            .finish();
+        (self.realm.clone(), form)
+    }
+
     /// Where the token is had.
     pub(crate) fn token_url(&self) -> Url {
         let mut url = self.realm.clone();

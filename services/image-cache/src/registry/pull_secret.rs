@@ -36,7 +36,8 @@ impl PullSecret {
     fn login(&self) -> Option<(String, String)> {
         let text = String::from_utf8(BASE64.decode(&self.0).ok()?).ok()?;
         let (username, password) = text.trim_end().split_once(':')?;
-        Some((username.to_owned(), password.to_owned()))
+        // A conductor of 0.2.0 passes a whole auth file on as a login.
+        (!username.contains(['{', '"'])).then(|| (username.to_owned(), password.to_owned()))
     }
 }
 
@@ -49,6 +50,7 @@ mod tests {
         let login = |text: String| PullSecret(text).login();
         assert_eq!(login(BASE64.encode("me:a:b\n")), Some(("me".to_owned(), "a:b".to_owned())));
         assert_eq!(login(BASE64.encode("me")), None);
+        assert_eq!(login(BASE64.encode(r#"{"auths":{}}"#)), None);
         assert_eq!(login("me:word".to_owned()), None);
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bessemer_image::digest::{Algorithm, Digest, Hasher};
-use bessemer_image::oci::{Document, MAX_DOCUMENT_BYTES};
+use bessemer_image::oci::{Document, MAX_DOCUMENT_BYTES, Refused};
 
 use super::reference::{Reference, Version};
 use crate::error::PrepareError;
@@ -30,7 +30,8 @@ pub(crate) async fn resolve(
     reference: &Reference,
     architecture: Option<&str>,
 ) -> Result<Artifact, PrepareError> {
-    let Fetched { document, digest, .. } = manifest_for(origins, reference, architecture).await?;
+    let Fetched { document, digest, .. } =
+        manifest_for(origins, reference, |it| it.image_for(architecture)).await?;
     let layer = document.only_layer().map_err(|error| refused(reference, error))?;
     Ok(Artifact { manifest: digest, layer })
 }
@@ -41,7 +42,8 @@ pub(crate) async fn container(
     reference: &Reference,
     architecture: Option<&str>,
 ) -> Result<(Vec<u8>, Vec<Digest>), PrepareError> {
-    let Fetched { document, content, .. } = manifest_for(origins, reference, architecture).await?;
+    let Fetched { document, content, .. } =
+        manifest_for(origins, reference, |it| it.container_for(architecture)).await?;
     Ok((content, document.container_blobs().map_err(|error| refused(reference, error))?))
 }
 
@@ -52,7 +54,8 @@ pub(crate) async fn is_bootable_container(
     reference: &Reference,
     architecture: &str,
 ) -> Result<bool, PrepareError> {
-    let manifest = manifest_for(origins, reference, Some(architecture)).await?.document;
+    let manifest =
+        manifest_for(origins, reference, |it| it.image_for(Some(architecture))).await?.document;
     let Ok(blobs) = manifest.container_blobs() else { return Ok(false) };
     let [configuration, _only_layer] = blobs[..] else { return Ok(true) };
     let url = origins.registry_url(reference, "blobs", &Version::Digest(configuration).to_string());
@@ -72,10 +75,10 @@ pub(super) struct Fetched {
 async fn manifest_for(
     origins: &Arc<Origins>,
     reference: &Reference,
-    architecture: Option<&str>,
+    choose: impl FnOnce(&Document) -> Result<Option<Digest>, Refused>,
 ) -> Result<Fetched, PrepareError> {
     let fetched = fetch(origins, reference, &reference.version).await?;
-    match fetched.document.image_for(architecture).map_err(|error| refused(reference, error))? {
+    match choose(&fetched.document).map_err(|error| refused(reference, error))? {
         Some(image) => fetch(origins, reference, &Version::Digest(image)).await,
         None => Ok(fetched),
     }

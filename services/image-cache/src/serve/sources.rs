@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status};
 use crate::access::Access;
 use crate::cache::Shared;
 use crate::error::PrepareError;
-use crate::fetch::open_source;
+use crate::fetch::{open_source, with_retries};
 use crate::prepare::hash_file;
 use crate::registry::{self, PullSecret, is_bootable_container};
 use crate::request::{self, Checksum, Source};
@@ -69,7 +69,8 @@ impl Sources {
         }
         let temporary_url = match request.glance_image().filter(|_| asked.temporary_url) {
             Some(id) => {
-                let signed = async { shared.origins.glance()?.temporary_url(id).await };
+                let signed =
+                    with_retries(|| async { shared.origins.glance()?.temporary_url(id).await });
                 shared
                     .origins
                     .in_time(signed)

@@ -27,6 +27,8 @@ pub(crate) struct Served {
     pub(crate) announced_bytes: Option<u64>,
     /// No `Content-Length`, no ranges.
     pub(crate) chunked: bool,
+    /// Answers a range with 400, as Glance does on Ceph. Only the first response is cut.
+    pub(crate) refuses_ranges: bool,
     /// The only `Authorization` that is let in.
     pub(crate) authorization: Option<&'static str>,
     /// Answers only by URLs that are signed with this key, as S3 wants it.
@@ -127,6 +129,10 @@ async fn serve(
     }
     if served.authorization.is_some() && text(header::AUTHORIZATION) != served.authorization {
         return StatusCode::UNAUTHORIZED.into_response();
+    }
+    if served.refuses_ranges && !range.is_empty() {
+        files.served.lock().unwrap().insert(name, Served { cut_after: None, ..served });
+        return StatusCode::BAD_REQUEST.into_response();
     }
     let total = served.content.len();
     let announced_bytes = served.announced_bytes.unwrap_or(total as u64);

@@ -472,3 +472,19 @@ async fn a_checksum_may_be_that_of_an_encoded_file_or_of_its_content() {
         assert_serves(&cache, &cache.prepare(spec(&url, &checksum)).await.unwrap(), &disk).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cut_download_is_repeated_if_the_server_refuses_a_range() {
+    let origin = Origin::start().await;
+    let source = qcow2(&disk(81), &[]);
+    let served = Served {
+        content: source.clone().into(),
+        cut_after: Some(source.len() * 2 / 3),
+        refuses_ranges: true,
+        ..Served::default()
+    };
+    let url = origin.put("disk.qcow2", served);
+    let image = Cache::start().await.prepare(spec(&url, &sha256(&source))).await.unwrap();
+    assert_eq!(image.resolved.unwrap().raw_hash_value, sha256(&disk(81)));
+    assert_eq!(origin.requests("disk.qcow2").len(), 3);
+}

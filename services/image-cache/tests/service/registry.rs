@@ -436,3 +436,54 @@ async fn a_token_is_renewed_before_it_expires_and_retry_after_is_honoured() {
         cache_of(&host).await.prepare(spec(&format!("oci://{host}/os/b:1"), "")).await.unwrap();
     assert_eq!(image.resolved.unwrap().raw_hash_value, sha256(&disk(57)));
 }
+
+/// Serves `handler`, which is given the server's own host.
+async fn serve(
+    handler: impl Fn(&str, http::request::Parts, String) -> Response + Clone + Send + Sync + 'static,
+) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let host = listener.local_addr().unwrap().to_string();
+    let own = host.clone();
+    let router = Router::new().fallback(async move |head, body| handler(&own, head, body));
+    tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
+    host
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn identity_token_is_exchanged_at_a_token_server_that_fails_at_first() {
+    let registry = Registry::start();
+    registry.put_image("os/b", "1", &[&disk(58)]).await;
+    let behind = registry.host.clone();
+    let faults = Arc::new(std::sync::Mutex::new(vec![503, 429, 200]));
+    let host = serve(move |own, head, form| {
+        if head.uri.path() == "/token" {
+            if let Some(status) = faults.lock().unwrap().pop() {
+                return (StatusCode::from_u16(status).unwrap(), "<html>").into_response();
+            }
+            if form.contains("service=r&grant_type=refresh_token&refresh_token=t") {
+                return json!({"access_token": "good"}).to_string().into_response();
+            }
+            let error = json!({"errors": [{"code": "DENIED"}]}).to_string();
+            return (StatusCode::UNAUTHORIZED, error).into_response();
+        }
+        let Some(authorization) = head.headers.get(header::AUTHORIZATION) else {
+            let challenge = format!(r#"Bearer realm="http://{own}/token",service="r""#);
+            return (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, challenge)])
+                .into_response();
+        };
+        assert_eq!(authorization, "Bearer good");
+        axum::response::Redirect::temporary(&format!("http://{behind}{}", head.uri)).into_response()
+    })
+    .await;
+    let cache = cache_of(&host).await;
+    let image = spec(&format!("oci://{host}/os/b:1"), "");
+    let request = v1::PrepareImageRequest {
+        image: Some(image.clone()),
+        pull_secret: "PHRva2VuPjp0".to_owned(),
+        ..Default::default()
+    };
+    ask(&cache.grpc, request).await.unwrap();
+    let error = cache.prepare(image).await.unwrap_err();
+    let expected = "its token server returned 401 Unauthorized (DENIED); no login was sent";
+    assert!(error.message().contains(expected), "{error}");
+}

@@ -374,7 +374,7 @@ impl ImageSpec {
                 Invalid::new("disk_format", text, format!("is not one of {formats}"))
             })?),
         };
-        let checksum = parse_checksum(input)?;
+        let checksum = image_checksum(input)?;
         // A registry and Glance know the digests of their images.
         let is_known =
             ["file://", "oci://", GLANCE_SCHEME].iter().any(|scheme| source.starts_with(scheme));
@@ -443,6 +443,26 @@ pub(super) fn refuse_password(field: &'static str, url: &str) -> Result<(), Inva
 fn checksum_file(field: &'static str, url: &str) -> Result<ImageChecksum, Invalid> {
     refuse_password(field, url)?;
     Ok(ImageChecksum::File { url: url.to_owned() })
+}
+
+/// The checksum of an image. The image cache reads its checksum file, and can do so from S3.
+fn image_checksum(input: &ImageInput<'_>) -> Result<Option<ImageChecksum>, Invalid> {
+    let (field, value) = match (input.os_hash_algo, input.os_hash_value) {
+        ("", "") => ("checksum", input.checksum),
+        (algorithm, value) if algorithm.parse::<HashAlgorithm>().is_ok() => {
+            ("os_hash_value", value)
+        }
+        _ => return parse_checksum(input),
+    };
+    if value.starts_with("s3://") {
+        return checksum_file(field, value).map(Some);
+    }
+    if value.contains("://") && !is_url(value) {
+        refuse_password(field, value)?;
+        let reason = "must be a digest, or the http://, https:// or s3:// URL of a checksum file";
+        return Err(Invalid::new(field, value, reason));
+    }
+    parse_checksum(input)
 }
 
 /// `os_hash_*` takes precedence over `checksum`, as in Ironic. Setting only one of the pair is an
