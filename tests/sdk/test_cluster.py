@@ -30,8 +30,8 @@ class RealCluster(ClientCase):
         self.client = self.connect(fleet.urls, credentials=grpc.ssl_channel_credentials(*files))
         self.filter = pb.NodeFilter(resource_class=f"class-{uuid.uuid4()}")
 
-    def create(self):
-        spec = pb.NodeSpec(driver="fake", resource_class=self.filter.resource_class)
+    def create(self, traits=(), **extra):
+        spec = pb.NodeSpec(driver="fake", resource_class=self.filter.resource_class, traits=traits, extra=extra)
         return self.client.nodes.CreateNode(pb.CreateNodeRequest(spec=spec)).metadata.id
 
     def test_watch_starts_at_the_call(self):
@@ -71,6 +71,43 @@ class RealCluster(ClientCase):
             while [node.metadata.id for node in cache.nodes()] != [added]:
                 self.assertTrue(cache.wait_for_change(SECONDS))
             self.assertGreater(cache.revision, 0)
+
+    def test_list_applies_a_selector(self):
+        one, two, bare = self.create(["CUSTOM_GPU"], rack="r1"), self.create(rack="r2"), self.create()
+        cases = {
+            "extra.rack=r1": [one],
+            "extra.rack=r3": [],
+            "extra.rack!=r1": [two, bare],
+            "extra.rack in (r1,r2),trait!=CUSTOM_GPU": [two],
+        }
+        for selector, expected in cases.items():
+            self.filter.selector = selector
+            listed = self.client.nodes.iter_nodes(pb.ListNodesRequest(page_size=1, filter=self.filter))
+            self.assertCountEqual([node.metadata.id for node in listed], expected, selector)
+
+    def test_cache_rejects_an_invalid_selector(self):
+        for selector in "rack=r1", "extra.rack in (", " ":
+            with self.assertRaises(Refused) as raised:
+                self.client.node_cache(pb.NodeFilter(selector=selector))
+            self.assertIs(raised.exception.code, grpc.StatusCode.INVALID_ARGUMENT)
+
+    def test_cache_follows_a_node_into_and_out_of_a_selector(self):
+        node_id, self.filter.selector = self.create(rack="r2"), "extra.rack=r1"
+        with self.client.node_cache(self.filter) as cache:
+            self.assertFalse(cache.nodes())
+            for rack, expected in ("r1", [node_id]), ("r3", []):
+                spec, mask = pb.NodeSpec(extra={"rack": rack}), {"paths": ["spec.extra.rack"]}
+                self.client.nodes.UpdateNode(pb.UpdateNodeRequest(node=node_id, spec=spec, update_mask=mask))
+                while [node.metadata.id for node in cache.nodes()] != expected:
+                    self.assertTrue(cache.wait_for_change(SECONDS))
+
+    def test_watch_with_a_selector_accepts_responses_without_nodes(self):
+        self.filter.selector = "extra.rack=r1"
+        (page,) = self.client.nodes.pages_of_nodes(pb.ListNodesRequest(filter=self.filter))
+        request = WatchNodesRequest(after_revision=page.revision, history_id=page.history_id, filter=self.filter)
+        with self.client.node_watch.WatchNodes(request, timeout=SECONDS) as updates:
+            self.create(rack="r2")
+            self.assertFalse(next(it for it in updates if it.revision > page.revision).nodes)
 
     def test_uploaded_image_is_deployed_and_not_sent_twice(self):
         path, progress = fleet.image(), []
