@@ -49,8 +49,8 @@ class Fleet(Cluster):
         return path
 
 
-def available_node(client: Client, resource_class: str = "") -> Node:
-    spec = NodeSpec(driver="fake", resource_class=resource_class, automated_clean=False)
+def available_node(client: Client, resource_class: str = "", **extra: str) -> Node:
+    spec = NodeSpec(driver="fake", resource_class=resource_class, automated_clean=False, extra=extra)
     spec.driver_info["disk_bytes"] = 128 * MIB
     suffix = os.urandom(4)
     name, address = f"node-{suffix.hex()}", f"52:54:{suffix.hex(':')}"
