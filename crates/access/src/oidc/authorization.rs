@@ -3,13 +3,18 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD as BASE64};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Url;
 use reqwest::header::HeaderValue;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
 use super::{Config, InvalidOidc, Provider};
+
+/// The characters that form encoding escapes. Some providers do not decode a client's login, so no
+/// others may be.
+const FORM_ESCAPED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'*').remove(b'~');
 
 /// What a browser is sent away with.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,6 +60,7 @@ impl Provider {
             ("redirect_uri", redirect_uri),
             ("scope", &self.scopes),
             ("state", &state),
+            ("nonce", &nonce(&verifier)),
             ("code_challenge", &challenge),
             ("code_challenge_method", "S256"),
         ]);
@@ -75,19 +81,24 @@ impl Provider {
         let discovered = self.discovered().await?;
         let url = discovered.token_endpoint.as_ref();
         let url = url.ok_or_else(|| format!("{issuer} has no token_endpoint"))?;
-        let form = [
+        let mut form = vec![
             ("grant_type", "authorization_code"),
             ("code", code),
             ("redirect_uri", redirect_uri),
-            ("client_id", &self.audience),
             ("code_verifier", verifier),
         ];
+        // Okta refuses a request that names the client in both the header and the form.
+        form.extend(self.credentials.is_none().then_some(("client_id", self.audience.as_str())));
         let answer: Answer = self.issuer.post(url, &form, self.credentials.as_ref()).await?;
-        answer.id_token.ok_or_else(|| {
+        let token = answer.id_token.ok_or_else(|| {
             let error = answer.error.unwrap_or_else(|| "no id_token, and no reason".to_owned());
             let details = answer.error_description.map(|it| format!(": {it}")).unwrap_or_default();
             format!("{issuer} gave no token: {error}{details}")
-        })
+        })?;
+        if unverified_part(&token, 1)["nonce"] != nonce(verifier) {
+            return Err(format!("{issuer} gave a token without this sign-in's `nonce`"));
+        }
+        Ok(token)
     }
 }
 
@@ -108,12 +119,23 @@ pub(super) fn credentials(config: &Config) -> Result<Option<HeaderValue>, Invali
         return Err(invalid("is empty".to_owned()));
     }
     let [name, secret] =
-        [&config.audience, secret.trim()].map(|it| utf8_percent_encode(it, NON_ALPHANUMERIC));
+        [&config.audience, secret.trim()].map(|it| utf8_percent_encode(it, FORM_ESCAPED));
     let mut value: HeaderValue = format!("Basic {}", STANDARD.encode(format!("{name}:{secret}")))
         .parse()
         .expect("base64 may stand in a header");
     value.set_sensitive(true);
     Ok(Some(value))
+}
+
+/// Binds the token to the browser that holds the verifier (OpenID Connect Core 1.0, 15.5.2).
+fn nonce(verifier: &str) -> String {
+    BASE64.encode(Sha256::digest(format!("nonce:{verifier}")))
+}
+
+/// The header (0) or the claims (1) of a token, or null. The signature is not checked.
+pub(super) fn unverified_part(token: &str, index: usize) -> serde_json::Value {
+    let bytes = token.split('.').nth(index).and_then(|part| BASE64.decode(part).ok());
+    bytes.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default()
 }
 
 /// 256 random bits, in letters that may stand in a URL and in a cookie.

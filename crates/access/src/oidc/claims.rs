@@ -68,8 +68,17 @@ impl Claims {
         // Roles are in order, from the one that may most.
         let role =
             groups.iter().filter_map(|group| self.roles.get(*group)).min().ok_or_else(|| {
+                let advice = if claims["_claim_names"].get(&self.groups).is_some() {
+                    ". The provider left the groups out, as it does if there are too many; \
+                     assign application roles, and set `groups_claim = \"roles\"`"
+                } else if groups.is_empty() {
+                    ". Have the provider put them into the ID token, or correct `groups_claim` \
+                     and `scopes`"
+                } else {
+                    ""
+                };
                 format!(
-                    "`{name}` is in no group that has a role here; `{}` holds {groups:?}",
+                    "`{name}` is in no group that has a role here; `{}` holds {groups:?}{advice}",
                     self.groups
                 )
             })?;
@@ -179,6 +188,14 @@ mod tests {
             });
             claims.identity(&token).unwrap_err();
         }
+    }
+
+    #[test]
+    fn omitted_groups_are_explained() {
+        let config = Config { groups_claim: "groups".into(), ..config(None, &[("a", "reader")]) };
+        let token = json!({ "https://example.org/name": "ann", "_claim_names": { "groups": "s" } });
+        let error = Claims::new(&config).unwrap().identity(&token).unwrap_err();
+        assert!(error.contains("too many; assign application roles"), "{error}");
     }
 
     #[test]

@@ -149,7 +149,13 @@ impl Provider {
     /// Why for nobody, for the caller to read.
     pub(crate) async fn identity(&self, token: &str) -> Result<Identity, String> {
         let header = decode_header(token).map_err(|_| {
-            "the token is not a JSON Web Token with a verifiable signature".to_owned()
+            match authorization::unverified_part(token, 0)["alg"].as_str() {
+                Some(name @ ("ES512" | "ES256K" | "Ed448")) => format!(
+                    "the token is signed by {name}, which is not supported; set the provider to \
+                     one of {ALGORITHMS:?}"
+                ),
+                _ => "the token is not a JSON Web Token with a verifiable signature".to_owned(),
+            }
         })?;
         if !ALGORITHMS.contains(&header.alg) {
             return Err(format!(

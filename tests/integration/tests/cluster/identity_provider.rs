@@ -122,9 +122,13 @@ impl IdentityProvider {
         self.signed(&json!({"alg": "ES256", "typ": "JWT", "kid": self.key_id()}), claims)
     }
 
-    /// Whoever comes to its page is the holder of this token from now on.
-    pub(crate) fn expect_visitor(&self, token: String) {
-        *self.told.visitor.lock().unwrap() = token;
+    /// The next visitor of `page` gets a token with these claims and the page's nonce.
+    pub(crate) fn expect_visitor(&self, mut claims: Value, page: &str) -> String {
+        let page = reqwest::Url::parse(page).unwrap();
+        claims["nonce"] = page.query_pairs().find(|(key, _)| key == "nonce").unwrap().1.into();
+        let token = self.token(&claims);
+        self.told.visitor.lock().unwrap().clone_from(&token);
+        token
     }
 
     /// By its key, whatever the header says.
@@ -204,7 +208,9 @@ async fn token(
         && asked["scope"] == "openid profile"
         && asked["code_challenge_method"] == "S256"
         && asked["code_challenge"] == challenge
-        && ["client_id", "redirect_uri"].iter().all(|it| asked[*it] == shown[*it]);
+        && asked["redirect_uri"] == shown["redirect_uri"]
+        // As at Okta, the header must be the only credential.
+ && !shown.contains_key("client_id");
     if !is_whole {
         return refused("invalid_grant");
     }

@@ -131,10 +131,9 @@ async fn a_browser_signs_in_at_the_provider() {
     let form = here.get(format!("{url}/sign-in")).send().await.unwrap().text().await.unwrap();
     assert!(form.contains(r#"href="/sign-in/provider">Sign in at 127.0.0.1<"#), "{form}");
 
-    let ann = provider.token(&provider.claims("ann", &["admins"]));
-    provider.expect_visitor(ann.clone());
     let leave = format!("{url}/sign-in/provider?page=%2Fcluster%3Fa%3Db");
     let left = here.get(&leave).send().await.unwrap();
+    let ann = provider.expect_visitor(provider.claims("ann", &["admins"]), &location(&left));
     let away = cookies(&left);
     let back = location(&there.get(location(&left)).send().await.unwrap());
     assert!(back.starts_with(&format!("{url}/sign-in/provider/back?code=")), "{back}");
@@ -161,9 +160,16 @@ async fn a_browser_signs_in_at_the_provider() {
     let (status, text) = (again.status(), again.text().await.unwrap());
     assert!(status == 502 && text.contains("gave no token: invalid_grant"), "{status} {text}");
 
-    // Who is let in there and has no role here is told so, instead of being sent round and round.
-    provider.expect_visitor(provider.token(&provider.claims("bob", &["strangers"])));
+    // The token of an earlier sign-in is refused.
     let left = here.get(&leave).send().await.unwrap();
+    let back = location(&there.get(location(&left)).send().await.unwrap());
+    let replayed = here.get(back).header("cookie", cookies(&left)).send().await.unwrap();
+    assert_eq!(replayed.status(), 502);
+    assert!(replayed.text().await.unwrap().contains("`nonce`"));
+
+    // Who is let in there and has no role here is told so, instead of being sent round and round.
+    let left = here.get(&leave).send().await.unwrap();
+    provider.expect_visitor(provider.claims("bob", &["strangers"]), &location(&left));
     let back = location(&there.get(location(&left)).send().await.unwrap());
     let refused = here.get(back).header("cookie", cookies(&left)).send().await.unwrap();
     let (status, text) = (refused.status(), refused.text().await.unwrap());

@@ -111,7 +111,10 @@ impl Keystone {
             ));
         }
         let standing = self.standing(token, service_token.is_some()).await?;
-        Ok(standing.ok_or("Keystone does not know the token, or it has expired"))
+        Ok(standing.ok_or(
+            "Keystone does not know the token, or it has expired, or it is of an application \
+             credential with access rules, which are not supported",
+        ))
     }
 
     async fn standing(
