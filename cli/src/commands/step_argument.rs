@@ -51,6 +51,12 @@ mod tests {
     use super::*;
 
     #[test]
+    fn wrong_type_is_refused_with_its_step_and_field() {
+        let error = "[{step: a}, {step: b, priority: '50'}]".parse::<RequestedSteps>().unwrap_err();
+        assert!(error.contains("[1].priority: "), "{error}");
+    }
+
+    #[test]
     fn a_list_is_given_as_it_is_or_by_its_file() {
         let json =
             r#"[{"interface": "deploy", "step": "burn_in", "args": {"days": 2}, "priority": 90}]"#;

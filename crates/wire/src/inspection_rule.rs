@@ -100,6 +100,7 @@ pub fn spec_from_proto(
         ironic: given.ironic.as_ref().map(ironic_from_proto).transpose()?,
     };
     spec.check()?;
+    spec.ironic.iter().try_for_each(|rule| rule.check_patterns())?;
     Ok(spec)
 }
 

@@ -4,7 +4,7 @@ use bessemer_client::Error;
 use bessemer_domain::model::allocation::CANDIDATE_NODES_MAX;
 use bessemer_proto::v1::{
     Allocation, AllocationSpec, CreateAllocationRequest, DeleteAllocationRequest,
-    GetAllocationRequest, GetNodeRequest, Node, NodeFilter, UpdateAllocationRequest,
+    GetAllocationRequest, GetNodeRequest, Node, NodeFilter, NodeSpec, UpdateAllocationRequest,
 };
 use tonic::Code;
 
@@ -32,8 +32,7 @@ impl Applied<'_> {
         claim: &Claim,
         machines: &[Machine],
     ) -> Result<Planned, Failure> {
-        if let Some(host) = self.allocated(claim).await? {
-            let machine = self.host_of(claim, host, machines).await?;
+        if let Some(machine) = self.claimed_host(claim, machines).await? {
             return Ok(self.plan(&claim.name, &machine).await?.1);
         }
         let labels = claim.labels.iter().map(|(name, value)| format!(" with {name}={value}"));
@@ -46,6 +45,34 @@ impl Applied<'_> {
             deploys: true,
             ..Planned::default()
         })
+    }
+
+    /// The claim's deployment on the host that it already has.
+    pub(super) async fn claimed_host(
+        &self,
+        claim: &Claim,
+        machines: &[Machine],
+    ) -> Result<Option<Machine>, Failure> {
+        let Some(host) = self.allocated(claim).await? else { return Ok(None) };
+        self.host_of(claim, host, machines).await.map(Some)
+    }
+
+    /// Whether a host in the cluster, or among `machines`, has the claim's labels.
+    pub(super) async fn is_selectable(
+        &self,
+        claim: &Claim,
+        machines: &[Machine],
+    ) -> Result<bool, Failure> {
+        let new = machines.iter().map(|it| Node { spec: Some(it.spec.clone()), ..Node::default() });
+        Ok(new.chain(self.hosts_for(claim).await?).any(|host| has_labels(&host, claim)))
+    }
+
+    async fn hosts_for(&self, claim: &Claim) -> Result<Vec<Node>, Failure> {
+        let filter =
+            NodeFilter { resource_class: RESOURCE_CLASS.to_owned(), ..NodeFilter::default() };
+        let mut hosts = self.session.client.all_nodes(&filter).await?;
+        hosts.retain(|host| is_in_reach(host, &claim.origin));
+        Ok(hosts)
     }
 
     /// Finds a host for each claim, and deploys it. `plan` is what was shown.
@@ -79,8 +106,13 @@ impl Applied<'_> {
     ) -> Result<Machine, Failure> {
         let request = GetNodeRequest { node: host.id.clone(), ..GetNodeRequest::default() };
         let node = self.session.client.get_node(request).await?;
+        // The preprovisioning network of a BareMetalHost.
+        let own = node.spec.as_ref().filter(|it| origin_in(it.extra.as_ref()).is_some());
+        let network_data =
+            own.and_then(|it| it.network_data.clone()).filter(|it| !it.fields.is_empty());
         let machine = Machine {
             name: host.id,
+            spec: NodeSpec { network_data, ..NodeSpec::default() },
             deployment: Some(claim.deployment.clone()),
             legacy_deployment: claim.legacy_deployment.clone(),
             follows_url: true,
@@ -141,10 +173,7 @@ impl Applied<'_> {
         let request =
             DeleteAllocationRequest { allocation: claim.name.clone(), ..Default::default() };
         found(client.delete_allocation(request).await)?;
-        let filter =
-            NodeFilter { resource_class: RESOURCE_CLASS.to_owned(), ..NodeFilter::default() };
-        let mut hosts = self.session.client.all_nodes(&filter).await?;
-        hosts.retain(|host| is_in_reach(host, &claim.origin));
+        let hosts = self.hosts_for(claim).await?;
         let labelled: Vec<_> = hosts.iter().filter(|host| has_labels(host, claim)).collect();
         let offered =
             labelled.iter().filter(|host| is_offered(host) && usage(host, machines) == Usage::Free);

@@ -6,6 +6,7 @@ mod claims;
 mod comparison;
 mod confirm;
 mod difference;
+mod dry_run;
 mod fields;
 mod plan;
 mod work;
@@ -123,9 +124,6 @@ impl Apply {
         let mut orders = Vec::new();
         for machine in &wanted.machines {
             let (steps, planned) = applied.plan(&machine.name, machine).await?;
-            if self.dry_run {
-                applied.validate(machine, &steps).await?;
-            }
             orders.extend(work::first_order(machine, &steps).map(|order| (plan.len(), order)));
             plan.push(planned);
         }
@@ -137,9 +135,10 @@ impl Apply {
         if self.dry_run {
             let previews = orders.iter().map(|it| session.client.preview_order(it.1.clone()));
             preview::append(session, previews).await?;
-        }
-        if self.dry_run {
-            return Ok(());
+            if count > self.max_nodes {
+                eprintln!("warning: a run needs --max-nodes {count}");
+            }
+            return Box::pin(applied.check_plan(&wanted)).await;
         }
         // Programs are told of the nodes, also where nothing is to be done.
         if count == 0 && session.format.is_prose() {

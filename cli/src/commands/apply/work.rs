@@ -212,31 +212,14 @@ impl Applied<'_> {
         let version = request.version;
         let verb = NodeVerbRequest { node: name.clone(), version, ..Default::default() };
         Ok(match step {
-            Step::Create => {
-                let mut spec = machine.spec.clone();
-                spec.extra = with_origin(spec.extra, &machine.origin);
-                let request = CreateNodeRequest {
-                    name,
-                    spec: Some(spec),
-                    port_addresses: machine.ports.clone(),
-                    ..CreateNodeRequest::default()
-                };
-                (client.create_node(request).await?, Goal::Rest)
-            }
+            Step::Create => (client.create_node(creation(machine)).await?, Goal::Rest),
             Step::Set(paths) => {
-                let request = UpdateNodeRequest {
-                    node: name,
-                    version,
-                    spec: Some(difference::wanted_spec(machine, &node)),
-                    update_mask: Some(FieldMask { paths: paths.clone() }),
-                    ..UpdateNodeRequest::default()
-                };
+                let request =
+                    UpdateNodeRequest { node: name, version, ..update(machine, &node, paths) };
                 (client.update_node(request).await?, Goal::Rest)
             }
             Step::AddPort(address) => {
-                let spec = Some(PortSpec { address: address.clone(), ..PortSpec::default() });
-                let request = CreatePortRequest { node: name, spec, ..Default::default() };
-                client.create_port(request).await?;
+                client.create_port(new_port(&name, address)).await?;
                 (node, Goal::Rest)
             }
             Step::Revert => (client.abort_node(verb).await?, Goal::State("active")),
@@ -260,6 +243,31 @@ impl Applied<'_> {
             }
         })
     }
+}
+
+pub(super) fn creation(machine: &Machine) -> CreateNodeRequest {
+    let mut spec = machine.spec.clone();
+    spec.extra = with_origin(spec.extra, &machine.origin);
+    CreateNodeRequest {
+        name: machine.name.clone(),
+        spec: Some(spec),
+        port_addresses: machine.ports.clone(),
+        ..CreateNodeRequest::default()
+    }
+}
+
+pub(super) fn update(machine: &Machine, node: &Node, paths: &[String]) -> UpdateNodeRequest {
+    UpdateNodeRequest {
+        node: machine.name.clone(),
+        spec: Some(difference::wanted_spec(machine, node)),
+        update_mask: Some(FieldMask { paths: paths.to_vec() }),
+        ..UpdateNodeRequest::default()
+    }
+}
+
+pub(super) fn new_port(node: &str, address: &str) -> CreatePortRequest {
+    let spec = Some(PortSpec { address: address.to_owned(), ..PortSpec::default() });
+    CreatePortRequest { node: node.to_owned(), spec, ..Default::default() }
 }
 
 /// Refuses a step for another occupant than the plan's, or one that the plan has not announced.

@@ -14,8 +14,10 @@ pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     if documents.len() > 1 {
         return Err(format!("it has {} documents, not one", documents.len()));
     }
-    serde_json::from_value(documents.pop().unwrap_or_default())
-        .map_err(|error| without_value(&error))
+    serde_path_to_error::deserialize(documents.pop().unwrap_or_default()).map_err(|error| {
+        let reason = without_value(error.inner());
+        if error.path().iter().len() == 0 { reason } else { format!("{}: {reason}", error.path()) }
+    })
 }
 
 /// All documents. An error has the number of its document, from 1.

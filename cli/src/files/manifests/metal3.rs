@@ -224,9 +224,11 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
     if !spec.preprovisioning_network_data_name.is_empty() {
         let key = "spec.preprovisioningNetworkDataName";
         let values = secrets.find(manifest, key, "", &spec.preprovisioning_network_data_name)?;
-        let data = values
-            .get("networkData")
-            .ok_or_else(|| manifest.refused(&format!("the secret of {key} has no networkData")))?;
+        let data = values.get("networkData").or_else(|| values.get("value")).ok_or_else(|| {
+            let advice =
+                if values.contains_key("nmstate") { ", and nmstate is not read" } else { "" };
+            manifest.refused(&format!("the secret of {key} has no networkData{advice}"))
+        })?;
         node.network_data = Some(document(manifest, key, data)?);
     }
     reach(manifest, &spec.bmc, &credentials, &mut node)?;

@@ -55,6 +55,14 @@ impl Machine {
             // The server tells a container from a disk image.
             spec.deploy_interface.clear();
         }
+        // As in Metal3, a host without `networkData` gets its preprovisioning network.
+        if let Some(network) = &self.spec.network_data
+            && self.namespace.is_some()
+            && spec.image.is_some()
+        {
+            let drive = spec.config_drive.get_or_insert_default();
+            drive.network_data.get_or_insert_with(|| network.clone());
+        }
         if let Some((drive, namespace)) = spec.config_drive.as_mut().zip(self.namespace.as_deref())
         {
             let namespace = if namespace.is_empty() { "default" } else { namespace };

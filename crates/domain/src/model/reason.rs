@@ -445,6 +445,9 @@ reasons! {
     /// The node requests Secure Boot, but its BMC cannot control it.
     SecureBootUnsupported = "SECURE_BOOT_UNSUPPORTED",
         "Remove the capability `secure_boot`, and enable Secure Boot in the firmware's menus.";
+    /// Anaconda can neither unpack nor mount the live image. The machine was not touched.
+    LiveImageUnusable = "LIVE_IMAGE_UNUSABLE",
+        "Serve a tar archive or a file system image as the message describes, and deploy again.";
     /// A disk has a cluster file system, which other machines may be using.
     SharedFileSystem = "SHARED_FILE_SYSTEM",
         "Protect the disk with `properties.skip_block_devices`, or set \

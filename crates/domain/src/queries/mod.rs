@@ -4,6 +4,7 @@ pub mod access;
 pub mod comparison;
 pub mod disks;
 pub mod effects;
+pub mod inspection;
 pub mod lookup;
 pub mod network;
 pub mod preview;

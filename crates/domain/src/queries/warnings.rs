@@ -2,7 +2,9 @@
 
 use crate::machine::rules::cleaning::{interface_of, is_cleaned};
 use crate::machine::{CommandBody, ProvisionVerb, State};
-use crate::model::node::{DeployInterface, Node};
+use crate::model::node::{
+    DeployInterface, DeploymentSpec, Node, StaticNetwork, drive_network_problem,
+};
 
 /// The warnings for an order that is given to the node now. They are not stored.
 #[must_use]
@@ -38,6 +40,28 @@ pub fn of_order(state: &State, node: &Node, body: &CommandBody) -> Vec<String> {
         );
     }
     warnings
+}
+
+/// The warning for a deployment whose system will probably have no network on these nodes.
+#[must_use]
+pub fn of_network(spec: &DeploymentSpec, nodes: &[&Node]) -> Option<String> {
+    let drive = spec.config_drive.as_ref();
+    if let Some(data) = drive.and_then(|it| it.network_data.as_ref()).filter(|it| !it.is_empty()) {
+        let problem = drive_network_problem(data)?;
+        return Some(format!(
+            "cloud-init cannot use the config drive's network data: it {problem}"
+        ));
+    }
+    let mut paths = drive.iter().flat_map(|it| &it.files).flat_map(|it| &it.paths);
+    let has_file = paths.any(|it| it.ends_with("network_data.json") || it == "network-config");
+    let is_static = |node: &&Node| {
+        StaticNetwork::read(&node.spec.network_data).is_ok_and(|network| network.is_some())
+    };
+    (spec.image.is_some() && !has_file && nodes.iter().any(is_static)).then(|| {
+        "a node's network_data is only for the deploy ramdisk, and this deployment has none; \
+         unless the image or DHCP configures the network, add network_data.json to the config drive"
+            .to_owned()
+    })
 }
 
 /// The warning for a deployment on a node that another caller may have allocated. `project` is the

@@ -22,6 +22,7 @@ mod handovers;
 mod hosts;
 mod image_digests;
 mod inspection;
+mod inspection_data;
 mod installer;
 mod interruptions;
 mod ironic_rules;

@@ -3,6 +3,7 @@
 mod accept;
 mod compare;
 mod deploy;
+mod dry_run;
 mod erase_report;
 mod firmware;
 mod list;
@@ -131,15 +132,7 @@ impl Api {
             .mutate(caller, &request.node, freshness, |state, node| {
                 let current =
                     if depends_on_current { &known(state, node)?.spec } else { &untouched };
-                let mut changes = spec::changes_from_proto(&request, current)?;
-                changes.retain(|change| !change.is_void_at(state.feature_level()));
-                for change in &changes {
-                    if let FieldChange::DeployInterface(Some(interface)) = change
-                        && known(state, node)?.spec.deploy_interface != Some(*interface)
-                    {
-                        self.check_enabled("spec.deploy_interface", *interface)?;
-                    }
-                }
+                let changes = self.field_changes(state, node, &request, current)?;
                 let mut expected_version = expected(request.version);
                 if is_held {
                     spec::check_destination(&request, &changes, current)?;
@@ -152,6 +145,25 @@ impl Api {
             })
             .await?;
         self.committed_node(requester, node)
+    }
+
+    fn field_changes(
+        &self,
+        state: &State,
+        node: NodeId,
+        request: &v1::UpdateNodeRequest,
+        current: &NodeSpec,
+    ) -> Result<Vec<FieldChange>, Failure> {
+        let mut changes = spec::changes_from_proto(request, current)?;
+        changes.retain(|change| !change.is_void_at(state.feature_level()));
+        for change in &changes {
+            if let FieldChange::DeployInterface(Some(interface)) = change
+                && known(state, node)?.spec.deploy_interface != Some(*interface)
+            {
+                self.check_enabled("spec.deploy_interface", *interface)?;
+            }
+        }
+        Ok(changes)
     }
 
     pub(crate) async fn delete_node(

@@ -260,7 +260,8 @@ impl Api {
         terms.content = content;
         terms.allocation =
             allocation_condition(requester, state, ("skip_allocated", ""), request.skip_allocated)?;
-        self.bind_deployment(None, &spec.deployment, Pinned::Listed, &mut terms).await?;
+        let targets: Vec<_> = nodes.iter().filter_map(|id| state.node(*id)).collect();
+        self.bind_deployment(None, &spec.deployment, &targets, Pinned::Listed, &mut terms).await?;
         if image.is_none() {
             image = self.find_prepared(&spec.deployment).await;
         }

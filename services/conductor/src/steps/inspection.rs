@@ -2,11 +2,12 @@
 
 use bessemer_domain::Reason;
 use bessemer_domain::model::ids::PortId;
-use bessemer_domain::model::inspection::findings;
+use bessemer_domain::model::inspection::findings_with;
 use bessemer_domain::model::node::{
-    Firmware, Inspected, InterfaceDetails, Inventory, InventoryDetails, NetworkInterface,
+    Firmware, Inspected, InterfaceDetails, Inventory, InventoryDetails, JsonMap, NetworkInterface,
     StepResult,
 };
+use bessemer_domain::queries::inspection::plugin_data;
 use uuid::Uuid;
 
 use super::context::{Context, bmc, node_of};
@@ -25,7 +26,9 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
             return Err(Failure::new(Reason::NoInventory, message));
         }
     };
-    judge(context, job, inventory, firmware)
+    let node = node_of(context, job)?;
+    let data = context.cluster.replica.look(|state| plugin_data(state, &node, &inventory));
+    judge(context, job, inventory, data, firmware)
 }
 
 /// Reads the inventory from the BMC. The machine's power is not touched.
@@ -34,7 +37,8 @@ pub(super) async fn out_of_band(context: &Context, job: &Job) -> Result<StepResu
     let found = job.persist(async || bmc.inventory().await).await?;
     machine::observe(context, job).await?;
     machine::record_summary(context, job, found.summary.clone()).await?;
-    judge(context, job, from_bmc(found), firmware::inspected(context, job).await)
+    // The BMC's list of drives never chooses a root disk.
+    judge(context, job, from_bmc(found), JsonMap::new(), firmware::inspected(context, job).await)
 }
 
 fn from_bmc(found: bessemer_hardware::Inventory) -> Inventory {
@@ -77,13 +81,15 @@ fn judge(
     context: &Context,
     job: &Job,
     inventory: Inventory,
+    plugin_data: JsonMap,
     firmware: Option<Firmware>,
 ) -> Result<StepResult, Failure> {
     let node = node_of(context, job)?;
     let state = context.cluster.replica.state();
     let rules = state.inspection_rules().iter().map(|rule| &rule.spec);
-    let found = findings(&context.settings.inspection.hooks, rules, &node, &inventory)
-        .map_err(|reason| Failure::new(Reason::InspectionRule, reason))?;
+    let found =
+        findings_with(&context.settings.inspection.hooks, rules, &node, &inventory, plugin_data)
+            .map_err(|reason| Failure::new(Reason::InspectionRule, reason))?;
     for message in &found.messages {
         tracing::info!(node.id = %node.id, message, "inspection rule");
     }

@@ -24,6 +24,14 @@ kind: Secret
 metadata: {name: user-data}
 stringData: {userData: '#cloud-config'}
 ---
+apiVersion: v1
+kind: Secret
+metadata: {name: network}
+stringData:
+  value: |
+    links: [{id: card, type: phy, name: eno1}]
+    networks: [{link: card, type: ipv4_dhcp}]
+---
 apiVersion: metal3.io/v1alpha1
 kind: BareMetalHost
 metadata: {name: host-0}
@@ -32,6 +40,7 @@ spec:
   bootMACAddress: 52:54:00:00:03:00
   automatedCleaningMode: disabled
   bmc: {address: BMC0, credentialsName: bmc}
+  preprovisioningNetworkDataName: network
   image: IMAGE
   userData: {name: user-data}
 ---
@@ -52,6 +61,7 @@ spec:
   bootMACAddress: 52:54:00:00:03:02
   automatedCleaningMode: disabled
   bmc: {address: BMC2, credentialsName: bmc}
+  preprovisioningNetworkDataName: network
 ---
 apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: Metal3Machine
@@ -75,6 +85,27 @@ async fn apply(cluster: &Cluster, file: &Path, arguments: &[&str]) -> Output {
     command.output().await.unwrap()
 }
 
+async fn assert_dry_run_refuses_what_a_run_would(cluster: &Cluster, file: &Path, manifests: &str) {
+    for (right, wrong, expected) in [
+        ("", "", ""),
+        ("links: [", "interfaces: [", "host-0: spec.network_data is in the format of nmstate"),
+        ("00:03:01", "00:03:00", "is already used"),
+        (
+            "'#cloud-config'",
+            "\"#cloud-config\\na: [\"",
+            "host-0: deployment.config_drive.user_data",
+        ),
+        ("matchLabels: {rack: '8'}", "matchLabels: {rack: '9'}", "worker: no host has the labels"),
+    ] {
+        fs::write(file, manifests.replace(right, wrong)).unwrap();
+        let output = apply(cluster, file, &["--dry-run"]).await;
+        let code = if expected.is_empty() { 0 } else { 2 };
+        assert_eq!(output.status.code(), Some(code), "{}", said(&output));
+        assert!(said(&output).contains(expected), "{}", said(&output));
+    }
+    assert_eq!(cluster.client.all_nodes(&Default::default()).await.unwrap(), []);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn metal3s_manifests_deploy_hosts_and_applied_again_they_change_nothing() {
     let site = Site::start(3).await;
@@ -91,6 +122,7 @@ async fn metal3s_manifests_deploy_hosts_and_applied_again_they_change_nothing() 
         manifests = manifests.replace(&format!("BMC{number}"), &address);
     }
     let file = cluster.home().join("manifests.yaml");
+    assert_dry_run_refuses_what_a_run_would(cluster, &file, &manifests).await;
     fs::write(&file, &manifests).unwrap();
 
     let few = apply(cluster, &file, &["--max-nodes", "4"]).await;
@@ -106,6 +138,10 @@ async fn metal3s_manifests_deploy_hosts_and_applied_again_they_change_nothing() 
     };
     let held = status("host-0").await.deployment.unwrap().spec.unwrap();
     assert_eq!(held.config_drive.unwrap().user_data, b"#cloud-config");
+    for (host, has_network) in [("host-0", true), ("host-1", false), ("host-2", true)] {
+        let drive = status(host).await.deployment.unwrap().spec.unwrap().config_drive;
+        assert_eq!(drive.is_some_and(|it| it.network_data.is_some()), has_network, "{host}");
+    }
     let allocations =
         cluster.client.list_allocations(Default::default()).await.unwrap().allocations;
     for (name, host) in [("worker", "host-2"), ("control-plane", "host-1")] {

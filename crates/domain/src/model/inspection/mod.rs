@@ -18,6 +18,7 @@ use serde_json::json;
 
 use crate::model::Invalid;
 use crate::model::ids::{InspectionRuleId, NodeName};
+use crate::model::json::JsonMap;
 use crate::model::node::{FieldChange, Inventory, Node, TRAITS_MAX};
 use crate::model::port::MacAddress;
 use crate::model::resource::{Resource, Spec};
@@ -143,6 +144,20 @@ pub fn findings<'a>(
     node: &Node,
     inventory: &Inventory,
 ) -> Result<Findings, String> {
+    findings_with(hooks, rules, node, inventory, JsonMap::new())
+}
+
+/// [`findings`], with the `plugin_data` that rules in Ironic's syntax start from.
+///
+/// # Errors
+/// As for [`findings`].
+pub fn findings_with<'a>(
+    hooks: &[Hook],
+    rules: impl IntoIterator<Item = &'a InspectionRuleSpec>,
+    node: &Node,
+    inventory: &Inventory,
+    mut plugin_data: JsonMap,
+) -> Result<Findings, String> {
     let before = Arc::clone(&node.spec);
     let mut node = node.clone();
     let mut findings = Findings::default();
@@ -150,7 +165,6 @@ pub fn findings<'a>(
         change.apply(&mut node.name, Arc::make_mut(&mut node.spec));
         findings.changes.push(change);
     };
-    let mut plugin_data = crate::model::json::JsonMap::new();
     for hook in hooks {
         hook.changes(inventory).into_iter().for_each(|it| change(&mut node, &mut findings, it));
     }

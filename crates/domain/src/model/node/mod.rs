@@ -107,7 +107,7 @@ pub use requested_step::{
 pub(crate) use requested_step::{check_agent_steps, check_template_steps};
 pub use spec::{FieldChange, NodeSpec};
 pub use standby::{EarlyBoot, IdleAgent};
-pub use static_network::StaticNetwork;
+pub use static_network::{StaticNetwork, drive_network_problem};
 pub use step::Step;
 pub use step_kind::StepKind;
 pub use traits::{TRAITS_MAX, Trait};

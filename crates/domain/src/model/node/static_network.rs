@@ -1,6 +1,7 @@
 //! Network configuration for the deploy ramdisk where there is no DHCP: Ironic's `network_data`, in
 //! the format of OpenStack's `network_data.json`.
 
+mod document;
 mod links;
 
 use std::fmt;
@@ -9,6 +10,7 @@ use std::net::IpAddr;
 use serde::Deserialize;
 use serde_json::Value;
 
+pub use self::document::drive_network_problem;
 use self::links::{GivenLink, Links};
 use crate::model::Invalid;
 use crate::model::json::JsonMap;
@@ -86,7 +88,10 @@ impl StaticNetwork {
         }
         let text = Value::Object(document.clone());
         let wrong = |reason: String| Invalid::new("network_data", &text.to_string(), reason);
-        let given: Given = serde_json::from_value(text.clone())
+        if let Some(reason) = document::foreign_format(&text) {
+            return Err(Invalid::new("network_data", "", reason));
+        }
+        let given: Given = serde_path_to_error::deserialize(document::normalized("", &text))
             .map_err(|error| wrong(format!("is not a valid network_data.json: {error}")))?;
         // The ramdisk does this by default, however it is booted.
         let is_default =

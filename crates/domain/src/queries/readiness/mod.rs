@@ -5,6 +5,7 @@
 
 pub mod image;
 mod keys;
+pub mod live_image;
 
 use uuid::Uuid;
 

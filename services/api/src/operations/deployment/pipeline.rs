@@ -2,6 +2,7 @@
 
 use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, ImageChecksum, Node};
 use bessemer_domain::model::order::{Content, Terms};
+use bessemer_domain::queries::warnings::of_network;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
@@ -91,15 +92,18 @@ impl Api {
         }
     }
 
-    /// Adds to `terms` the warning about the first boot, and the digest of the source.
+    /// Adds to `terms` the warning about the first boot on `nodes`, and the digest of the source.
     pub(crate) async fn bind_deployment(
         &self,
         project: Option<&str>,
         spec: &DeploymentSpec,
+        nodes: &[&Node],
         pinned: Pinned,
         terms: &mut Terms,
     ) -> Result<(), Failure> {
-        terms.first_boot_warning = config_drive::warning(spec).await;
+        let warnings = config_drive::warning(spec).await.into_iter().chain(of_network(spec, nodes));
+        terms.first_boot_warning =
+            warnings.reduce(|first, second| format!("{first}. Also, {second}"));
         let Some(image) = spec.image.as_ref().filter(|_| pinned != Pinned::None) else {
             return Ok(());
         };

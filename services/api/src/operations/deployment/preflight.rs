@@ -40,6 +40,7 @@ impl Api {
             let boot = image.boot.clone().map(image_boot_from_proto);
             readiness::image::check_for(node, destination, spec, size_bytes, boot)?;
         }
+        readiness::live_image::check_request(spec)?;
         // Older conductors do not report all that they serve.
         let ramdisks = self
             .ramdisks(state, node)

@@ -162,7 +162,8 @@ impl Api {
         warnings.extend(rebuild.iter().flat_map(|it| it.warnings(requested.as_ref(), &spec)));
         let is_open = needs_digest && terms.content == Content::default();
         let pinned = if is_open { Pinned::ListedAndLocal } else { Pinned::None };
-        self.bind_deployment(project, &spec, pinned, terms).await?;
+        let booted = (intent != Intent::Stage).then_some(node);
+        self.bind_deployment(project, &spec, booted.as_slice(), pinned, terms).await?;
         // The ledger's own rejection, such as for a wrong state, comes first.
         let is_accepted = || {
             let trial = self.with_terms(state, body.clone(), terms.clone());

@@ -6,8 +6,9 @@ use serde_json::Value;
 
 use super::format::text;
 use super::operation::{Operation, Signatures};
+use super::pattern;
 use crate::model::inspection::Operator;
-use crate::model::inspection::condition::{is_in, pattern};
+use crate::model::inspection::condition::is_in;
 
 pub(super) const SIGNATURES: Signatures = &[
     (&["eq", "ne", "lt", "le", "gt", "ge"], &["values", "force_strings"], 1),
@@ -59,7 +60,7 @@ fn evaluate(name: &str, args: &Value) -> Result<bool, String> {
             .into_iter()
             .flatten()
             .any(|one| order(value, one, false).is_eq())),
-        op @ (Operator::Contains | Operator::Matches) => Ok(pattern(op, &args["regex"])
+        op @ (Operator::Contains | Operator::Matches) => Ok(pattern::compile(op, &args["regex"])
             .map_err(|reason| format!("`regex` {reason}"))?
             .is_match(&text(value))),
         Operator::InNet => Ok(is_in(&args["address"], &args["subnet"])),

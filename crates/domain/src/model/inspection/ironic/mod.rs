@@ -5,6 +5,7 @@ mod condition;
 mod format;
 mod inventory;
 mod operation;
+mod pattern;
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use serde_json::{Value, json};
 
 use self::action::Effect;
 use self::operation::{Operation, Signatures};
-use super::{Findings, PARTS_MAX};
+use super::{Findings, Operator, PARTS_MAX};
 use crate::model::Invalid;
 use crate::model::json::JsonMap;
 use crate::model::json_limits::check_change;
@@ -74,6 +75,27 @@ impl IronicRule {
                 .into_iter()
                 .try_for_each(|item| action::check(&action.arguments(&json!({}), item)))
                 .map_err(refuse)?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a pattern that would fail every inspection. Members check this before they propose a
+    /// rule; `decide` must not, because logs hold such rules.
+    ///
+    /// # Errors
+    /// [`Invalid`] with the condition's path.
+    pub fn check_patterns(&self) -> Result<(), Invalid> {
+        let conditions = parse("conditions", &self.conditions, condition::SIGNATURES)?;
+        for (place, condition) in conditions.iter().enumerate() {
+            for item in condition.runs() {
+                let Some(regex) = condition.arguments(&json!({}), item).get("regex").cloned()
+                else {
+                    continue;
+                };
+                let field = format!("spec.conditions[{place}].regex");
+                pattern::compile(Operator::Contains, &regex)
+                    .map_err(|reason| Invalid::new(&field, &format::text(&regex), reason))?;
+            }
         }
         Ok(())
     }

@@ -1,0 +1,131 @@
+//! Asks the cluster which steps of a plan it would refuse.
+
+use std::collections::BTreeMap;
+
+use bessemer_client::Error;
+use bessemer_proto::v1::PreviewChangesRequest;
+use bessemer_proto::v1::preview_changes_request::Change;
+use bessemer_proto::v1::preview_changes_request::change::Request;
+use bessemer_proto::v1::preview_changes_response::Outcome;
+use tonic::Code;
+
+use super::comparison::is_unknown_call;
+use super::difference::Step;
+use super::plan::{Applied, Look};
+use super::work;
+use crate::failure::Failure;
+use crate::files::manifests::{Claim, Machine, Wanted};
+use crate::output::escaped;
+
+/// The most changes that one request takes.
+const CHANGES_MAX: usize = 1000;
+
+/// The requests for one manifest.
+struct Trial {
+    name: String,
+    edits: Vec<Request>,
+    order: Option<Request>,
+    /// Whether the order's preview, which has its warnings, is printed anyway.
+    is_previewed: bool,
+}
+
+impl Applied<'_> {
+    /// Fails with every refusal that a run would meet.
+    pub(super) async fn check_plan(&self, wanted: &Wanted) -> Result<(), Failure> {
+        match self.try_all(Vec::new()).await {
+            Err(Error::Refused(it))
+                if is_unknown_call(&it) || it.code == Code::PermissionDenied =>
+            {
+                return self.check_partly(wanted).await;
+            }
+            result => drop(result?),
+        }
+        let mut refusals = BTreeMap::new();
+        let mut trials = Vec::new();
+        for machine in &wanted.machines {
+            trials.push(self.trial(machine).await?);
+        }
+        for claim in &wanted.claims {
+            trials.push(self.trial_of_claim(claim, wanted, &mut refusals).await?);
+        }
+        // Together, the edits also reveal conflicts between the manifests.
+        let edits = trials.iter().flat_map(|it| it.edits.iter().map(|edit| (&it.name, edit)));
+        for batch in edits.collect::<Vec<_>>().chunks(CHANGES_MAX) {
+            let outcomes = self.try_all(batch.iter().map(|it| it.1.clone()).collect()).await?;
+            for ((name, _), outcome) in batch.iter().zip(outcomes) {
+                if !outcome.refusal.is_empty() {
+                    refusals.entry(name.to_string()).or_insert(outcome.refusal);
+                }
+            }
+        }
+        // Config drives are too large for one request.
+        for Trial { name, mut edits, order, is_previewed } in trials {
+            let Some(order) = order.filter(|_| !refusals.contains_key(&name)) else { continue };
+            edits.push(order);
+            let outcome = self.try_all(edits).await?.pop().unwrap_or_default();
+            for warning in outcome.warnings.iter().filter(|_| !is_previewed) {
+                eprintln!("warning: {}", escaped(&format!("{name}: {warning}")));
+            }
+            if !outcome.refusal.is_empty() {
+                refusals.insert(name, outcome.refusal);
+            }
+        }
+        for (name, refusal) in &refusals {
+            eprintln!("error: {}", escaped(&format!("{name}: {refusal}")));
+        }
+        match refusals.len() {
+            0 => Ok(()),
+            count => Err(Failure::refused(format!("{count} of the manifests would be refused"))),
+        }
+    }
+
+    async fn check_partly(&self, wanted: &Wanted) -> Result<(), Failure> {
+        eprintln!(
+            "note: changes to nodes were not checked; that needs an operator without a project, \
+             and members of version 0.3.0"
+        );
+        for machine in &wanted.machines {
+            self.validate(machine, &self.look(machine).await?.steps).await?;
+        }
+        Ok(())
+    }
+
+    async fn trial(&self, machine: &Machine) -> Result<Trial, Failure> {
+        let Look { node, steps, .. } = self.look(machine).await?;
+        let edits = steps.iter().filter_map(|step| match step {
+            Step::Create => Some(Request::CreateNode(work::creation(machine))),
+            Step::Set(it) => Some(Request::UpdateNode(work::update(machine, node.as_ref()?, it))),
+            Step::AddPort(it) => Some(Request::CreatePort(work::new_port(&machine.name, it))),
+            _ => None,
+        });
+        let order = (0..steps.len()).find_map(|at| work::first_order(machine, &steps[at..]));
+        Ok(Trial {
+            name: machine.name.clone(),
+            edits: edits.collect(),
+            order: order.map(Request::Order),
+            is_previewed: work::first_order(machine, &steps).is_some(),
+        })
+    }
+
+    async fn trial_of_claim(
+        &self,
+        claim: &Claim,
+        wanted: &Wanted,
+        refusals: &mut BTreeMap<String, String>,
+    ) -> Result<Trial, Failure> {
+        let name = claim.name.clone();
+        if let Some(host) = self.claimed_host(claim, &wanted.machines).await? {
+            return Ok(Trial { name, is_previewed: false, ..self.trial(&host).await? });
+        }
+        if !self.is_selectable(claim, &wanted.machines).await? {
+            refusals.insert(name.clone(), "no host has the labels of its hostSelector".to_owned());
+        }
+        let order = Some(Request::Deployment(claim.deployment.clone()));
+        Ok(Trial { name, edits: Vec::new(), order, is_previewed: false })
+    }
+
+    async fn try_all(&self, requests: Vec<Request>) -> Result<Vec<Outcome>, Error> {
+        let changes = requests.into_iter().map(|it| Change { request: Some(it) }).collect();
+        Ok(self.session.client.preview_changes(PreviewChangesRequest { changes }).await?.outcomes)
+    }
+}

@@ -1,0 +1,107 @@
+//! Tries a sequence of requests on a copy of the state, through the checks that they would meet.
+
+use bessemer_domain::model::node::ProvisionState;
+use bessemer_domain::model::resource::Edit;
+use bessemer_domain::queries::warnings::of_network;
+use bessemer_domain::{CommandBody, Invalid, Rejection, State};
+use bessemer_proto::v1;
+use bessemer_proto::v1::node_order::Action;
+use bessemer_proto::v1::preview_changes_request::change::Request;
+use bessemer_proto::v1::preview_changes_response::Outcome;
+use bessemer_wire::{Failure, port};
+
+use super::order::{self, Target};
+use super::{Api, Caller, Freshness, Requester};
+use crate::operations::deployment::pipeline::Purpose;
+use crate::operations::port::PORTS;
+use crate::operations::reference::new_id;
+
+const CHANGES_MAX: usize = 1000;
+
+impl Api {
+    pub(crate) async fn preview_changes(
+        &self,
+        requester: &Requester,
+        request: v1::PreviewChangesRequest,
+    ) -> Result<v1::PreviewChangesResponse, Failure> {
+        if request.changes.len() > CHANGES_MAX {
+            return Err(Invalid::new("changes", "", format!("are more than {CHANGES_MAX}")).into());
+        }
+        let mut state = self.state(Freshness::Latest).await?;
+        let mut outcomes = Vec::new();
+        for change in request.changes {
+            let request =
+                change.request.ok_or_else(|| Invalid::new("request", "", "is required"))?;
+            outcomes.push(match Box::pin(self.try_change(requester, &mut state, request)).await {
+                Ok(warning) => {
+                    Outcome { warnings: warning.into_iter().collect(), ..Outcome::default() }
+                }
+                Err(failure) => Outcome { refusal: failure.to_string(), ..Outcome::default() },
+            });
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(v1::PreviewChangesResponse { outcomes })
+    }
+
+    /// Returns the request's warning.
+    async fn try_change(
+        &self,
+        requester: &Requester,
+        state: &mut State,
+        request: Request,
+    ) -> Result<Option<String>, Failure> {
+        let body = match request {
+            Request::CreateNode(request) => self.create_command(request)?.1,
+            Request::UpdateNode(mut request) => {
+                self.fill_in(request.spec.get_or_insert_default());
+                let node = Target::find(requester, state, &request.node)?.node;
+                let changes = self.field_changes(state, node.id, &request, &node.spec)?;
+                CommandBody::UpdateNode { node: node.id, expected_version: None, changes }
+            }
+            Request::CreatePort(request) => {
+                let node = Target::find(requester, state, &request.node)?.node.id;
+                let spec =
+                    Box::new(port::spec_from_proto(node, &request.spec.unwrap_or_default())?);
+                (PORTS.command)(None, Edit::Create { id: new_id(&request.id)?.into(), spec })
+            }
+            Request::Order(order) => return self.try_order(requester, state.clone(), order).await,
+            Request::Deployment(given) => {
+                let purpose = Purpose::Rollout { first: None, interface: Default::default() };
+                let checked = self.check_request(requester, state, purpose, given).await?;
+                return Ok(of_network(&checked.spec, &[]));
+            }
+        };
+        self.try_command(state, body).map(|()| None)
+    }
+
+    async fn try_order(
+        &self,
+        requester: &Requester,
+        mut state: State,
+        order: v1::NodeOrder,
+    ) -> Result<Option<String>, Failure> {
+        let (action, terms) = order::parse(requester, &state, order)?;
+        let reference = action.header().node;
+        let node = Target::find(requester, &state, &reference)?.node;
+        let action = match (node.provision.state, action) {
+            (ProvisionState::Enroll, Action::Deploy(it) | Action::ProvideAndDeploy(it)) => {
+                let node = node.id;
+                self.try_command(&mut state, CommandBody::MakeAvailable { node })?;
+                Action::Deploy(it)
+            }
+            (_, action) => action,
+        };
+        let target = Target::find(requester, &state, &reference)?;
+        let body = Box::pin(self.command_for(target, action, terms, &mut Vec::new())).await?;
+        let warning = body.terms().and_then(|it| it.first_boot_warning.clone());
+        self.try_command(&mut state, body).map(|()| warning)
+    }
+
+    /// The caller waits for the node's work, so a rejection for its state does not count.
+    fn try_command(&self, state: &mut State, body: CommandBody) -> Result<(), Failure> {
+        match state.apply(&self.sealed(Caller::once(String::new()), body)?).0 {
+            Ok(_) | Err(Rejection::IllegalTransition { .. } | Rejection::Busy { .. }) => Ok(()),
+            Err(rejection) => Err(rejection.into()),
+        }
+    }
+}
