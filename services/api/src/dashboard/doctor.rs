@@ -50,7 +50,12 @@ fn row(finding: &v1::Finding, phase: Phase) -> Markup {
             td { (chip(phase, &finding.severity)) }
             td { (finding.about) }
             td { (with_code(&finding.message)) }
-            td { (with_code(&finding.advice)) }
+            td {
+                @if finding.about == "nodes" && phase != Phase::Active {
+                    div { a href="/?state=attention" { "Nodes that need attention" } }
+                }
+                (with_code(&finding.advice))
+            }
         }
     }
 }

@@ -127,6 +127,8 @@ pub(super) fn placed(section: &Section) -> Markup {
 
 /// Which member made the page, and how old what it shows may be.
 pub(super) fn standing(api: &Api) -> Section {
+    /// A busy member always has some entries that it has not applied yet.
+    const IN_FLIGHT_MAX: u64 = 100;
     let status = api.ledger.status();
     let revision = api.ledger.look(|state| state.tip().revision);
     let last = status.last_log_index.unwrap_or_default();
@@ -146,7 +148,7 @@ pub(super) fn standing(api: &Api) -> Section {
             } @else {
                     span.note { "member " (status.member_id) " " (role) }
                     span.note { "revision " (grouped(revision.0)) }
-                    @if behind > 0 { span.chip.busy { (grouped(behind)) " entries behind" } }
+                    @if behind > IN_FLIGHT_MAX { span.chip.busy { (grouped(behind)) " entries behind" } }
                 }
             }
         },

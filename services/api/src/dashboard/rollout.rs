@@ -141,7 +141,11 @@ fn what(rollout: &v1::Rollout) -> String {
     format!("{verb} {}", image.unwrap_or(deployment.deploy_interface))
 }
 
-fn chip(state: &str) -> Markup {
+fn chip(status: &v1::RolloutStatus) -> Markup {
+    let state = status.state.as_str();
+    if status.failed_count > 0 {
+        return html! { span.chip.failed { (state) ", " (status.failed_count) " failed" } };
+    }
     let class = match state {
         "running" => "chip busy",
         "stopped" => "chip failed",
@@ -154,7 +158,11 @@ fn chip(state: &str) -> Markup {
 fn progress(status: &v1::RolloutStatus) -> Markup {
     let ended = status.succeeded_count + status.failed_count;
     let total = ended + status.in_flight_count + status.pending_count;
-    html! { progress max=(total.max(1)) value=(ended) aria-label="Nodes that have ended" {} " " (ended) " of " (total) }
+    let done = status.succeeded_count;
+    html! {
+        progress max=(total.max(1)) value=(done) aria-label="Nodes that have succeeded" {}
+        " " (done) " of " (total) " succeeded"
+    }
 }
 
 fn list(dashboard: &Dashboard) -> Section {
@@ -183,7 +191,7 @@ fn line(rollout: &v1::Rollout) -> Markup {
     html! {
         tr {
             td { a href=(format!("/rollouts/{}", metadata.id)) { (label(rollout)) } }
-            td { (chip(&status.state)) }
+            td { (chip(&status)) }
             td.nowrap { (progress(&status)) }
             td.right { (status.failed_count) }
             td.right { (status.in_flight_count) }
@@ -213,7 +221,7 @@ fn head(rollout: &v1::Rollout, status: &v1::RolloutStatus, may_act: bool) -> Mar
     html! {
         div.head {
             h1 { "Rollout " (label(rollout)) }
-            (chip(&status.state))
+            (chip(&status))
             span.nowrap { (progress(status)) }
         }
         @if may_act {

@@ -13,7 +13,7 @@ pub(crate) mod commit;
 pub(crate) mod conductor;
 pub(crate) mod console;
 pub(crate) mod deployment;
-mod diagnose;
+pub(crate) mod diagnose;
 pub(crate) mod discovery;
 mod enroll;
 pub(crate) mod event;

@@ -8,6 +8,14 @@
   const nodes = new Map();
   const query = new URLSearchParams(location.search), selected = new Set(), all = element("all");
   let states = [], state = query.get("state") || "", sort = query.get("sort") || "name", page = Number(query.get("page")) || 0;
+  // The member applies these to each row, so a change loads the page again.
+  const view = { select: query.get("select") || "", group: query.get("group") || "" };
+  const FILTERS = {
+    attention: (node) => node.problem || node.late,
+    failed: (node) => node.phase === "failed",
+    maintenance: (node) => node.maintenance,
+  };
+  const passes = (filter, node) => !filter || states[node.state].name === filter || FILTERS[filter]?.(node);
   let matching = [], drawn = new Map();
   let loaded = false, loading = 0, ordered = false, waiting = [], painted = false, resetAt = 0;
 
@@ -23,19 +31,19 @@
     const parts = [node.label, `${states[node.state].name} for ${live.long(Date.now() - node.since)}`];
     if (node.what) parts.push(`waits for ${node.what}`);
     if (node.conductor) parts.push(`conductor ${node.conductor}`);
-    if (node.maintenance) parts.push("in maintenance");
+    if (node.problem) parts.push(node.problem);
     return parts.join(" · ");
   }
 
-  function take([id, name, version, place, since, group, cls, conductor, flags, what, waitSince, until, details, terms]) {
-    const [power, image, address, hardware, failure] = details;
+  function take([id, name, version, place, since, group, cls, conductor, flags, what, waitSince, until, details, terms, section]) {
+    const [power, image, address, hardware, problem, owner, allocation] = details;
     const known = nodes.get(id);
     // A row that was fetched may be older than one that was sent meanwhile.
     if (known && known.version > version) return;
     if (!known || known.name !== name) ordered = false;
     nodes.set(id, {
       id, name, version, state: place, since, group, class: cls, conductor, what, waitSince, until,
-      power, image, address, hardware, why: failure || what,
+      power, image, address, hardware, problem, owner, allocation, section, why: problem || what,
       label: name || id, phase: flags & 4 ? "failed" : states[place].phase, maintenance: flags & 1, error: flags & 2,
       sought: `${name.toLowerCase()} ${id}`, terms,
     });
@@ -61,7 +69,7 @@
   }
 
   async function fetchRows() {
-    const answer = await fetch("/fleet.json");
+    const answer = await fetch(`/fleet.json?${new URLSearchParams(view)}`);
     if (!answer.ok) throw new Error(`/fleet.json: ${answer.status}`);
     const fleet = await answer.json();
     states = fleet.states;
@@ -109,15 +117,17 @@
     if (!ordered) order();
     const text = search.value.trim().toLowerCase();
     const bare = text.replace(/[:-]/g, "");
-    const counts = new Array(states.length).fill(0);
+    const counts = new Map([["", nodes.size]]);
+    const count = (name) => counts.set(name, (counts.get(name) || 0) + 1);
     const groups = new Map(), found = [];
     for (const node of nodes.values()) {
-      counts[node.state]++;
       node.late = node.until > 0 && (now - node.waitSince) * 2 > node.until - node.waitSince;
-      const fits = (!text || (node.sought.includes(text) || node.terms.includes(bare))) && (!state || states[node.state].name === state);
+      count(states[node.state].name);
+      for (const name in FILTERS) if (FILTERS[name](node)) count(name);
+      const fits = (!text || (node.sought.includes(text) || node.terms.includes(bare))) && passes(state, node);
       node.faded = !fits;
       if (fits) found.push(node);
-      const name = grouping.value ? node[grouping.value] || "none" : "";
+      const name = node.section;
       if (!groups.has(name)) groups.set(name, []);
       groups.get(name).push(node);
     }
@@ -134,7 +144,7 @@
   function chips(counts) {
     for (const chip of element("states").children) {
       const name = chip.dataset.state;
-      const count = name ? counts[states.findIndex((known) => known.name === name)] : nodes.size;
+      const count = counts.get(name) || 0;
       chip.querySelector("b").textContent = count.toLocaleString("en").replaceAll(",", "\u202f");
       chip.hidden = count === 0 && name !== state && name !== "";
       if (name === state) chip.setAttribute("aria-current", "true"); else chip.removeAttribute("aria-current");
@@ -159,7 +169,7 @@
     const since = make("time", { dateTime: at, title: at, textContent: live.long(Date.now() - node.since) });
     since.dataset.relative = "for";
     cell(since, "right");
-    for (const key of ["power", "image", "address", "hardware", "why", "group", "class", "conductor"]) cell(node[key], key === "why" && key);
+    for (const key of ["why", "owner", "allocation", "power", "image", "address", "hardware", "group", "class", "conductor"]) cell(node[key], key === "why" && key);
     return line;
   }
 
@@ -188,7 +198,7 @@
     if (all) all.checked = found.length > 0 && found.every((node) => selected.has(node.id));
     element("previous").hidden = page === 0;
     element("next").hidden = first + PAGE_ROWS >= found.length;
-    if (nodes.size) {
+    if (nodes.size || view.select) {
       const count = found.length > PAGE_ROWS ? `${first + 1} to ${first + shown.length} of ${found.length}` : `${found.length} of ${nodes.size}`;
       element("listed").textContent = `${count} nodes${selected.size ? `, ${selected.size} selected` : ""}`;
     }
@@ -198,7 +208,7 @@
     if (!loaded || event.ctrlKey || event.metaKey) return;
     event.preventDefault();
     change();
-    const pairs = Object.entries({ state, sort: sort === "name" ? "" : sort, page }).filter(([, value]) => value);
+    const pairs = Object.entries({ ...view, q: search.value, state, sort: sort === "name" ? "" : sort, page }).filter(([, value]) => value);
     history.replaceState(null, "", pairs.length ? `/?${new URLSearchParams(pairs)}` : "/");
     soon();
   }
@@ -219,8 +229,13 @@
   if (all) all.hidden = false;
   element("grouping").hidden = false;
   search.addEventListener("input", soon);
-  search.form.addEventListener("submit", (event) => event.preventDefault());
-  grouping.addEventListener("change", soon);
+  search.form.addEventListener("submit", (event) => {
+    search.form.elements.state.value = state;
+    if (element("select").value === view.select && grouping.value === view.group) navigate(event, () => {});
+  });
+  grouping.addEventListener("change", () => search.form.requestSubmit());
+  // A step becomes late without any event.
+  setInterval(soon, 5000);
   element("states").addEventListener("click", (event) => {
     const chip = event.target.closest("a.state");
     if (chip) navigate(event, () => { state = chip.dataset.state === state ? "" : chip.dataset.state; page = 0; });
@@ -231,7 +246,7 @@
 
   // A stream that is opened again goes on from there, and no row is fetched anew.
   function told(tip) {
-    document.body.dataset.live = `/fleet/live?${new URLSearchParams(tip)}`;
+    document.body.dataset.live = `/fleet/live?${new URLSearchParams({ ...view, ...tip })}`;
   }
 
   live.on("rows", (changes) => { told(changes.tip); loaded && !loading ? change(changes) : waiting.push(changes); });

@@ -24,7 +24,7 @@ class NodeMap {
       let group = this.groups.get(name);
       if (!group) { group = this.added(name); this.groups.set(name, group); }
       group.nodes = nodes;
-      group.title.textContent = name ? `${name}  ${nodes.length}` : "";
+      group.title.textContent = name ? `${name} · ${nodes.length}` : "";
       group.title.hidden = !name;
       // Moving an element drops its keyboard focus.
       const current = this.place.children[index] ?? null;
@@ -83,7 +83,7 @@ class NodeMap {
   learn() {
     const probe = document.createElement("span");
     this.place.append(probe);
-    for (const name of [...PHASES, "ground", "line"]) {
+    for (const name of [...PHASES, "ground"]) {
       probe.className = `probe ${name}`;
       this.colours[name] = getComputedStyle(probe).color;
     }
@@ -92,7 +92,8 @@ class NodeMap {
 
   draw() {
     this.learn();
-    const width = this.place.clientWidth;
+    // The groups are the columns of a grid, and equally wide.
+    const width = this.place.firstElementChild?.clientWidth;
     if (!width) return;
     const count = [...this.groups.values()].reduce((sum, group) => sum + group.nodes.length, 0);
     const size = count <= 200 ? 22 : count <= 2000 ? 16 : 12;
@@ -143,10 +144,11 @@ class NodeMap {
         context.lineTo(left + 1, top + inner - 1);
         context.stroke();
     }
-    if (node.late || node.maintenance) {
-      // A bite out of the corner: look at this one.
-      context.fillStyle = node.late ? this.colours.failed : this.colours.line;
-      context.fillRect(left + inner * 0.6, top, inner * 0.4, inner * 0.4);
+    if (node.late || (node.problem && node.phase !== "failed")) {
+      // The gap around the corner keeps it visible on any colour.
+      context.clearRect(left + inner * 0.35, top, inner * 0.65, inner * 0.65);
+      context.fillStyle = node.maintenance ? this.colours.ground : this.colours.failed;
+      context.fillRect(left + inner / 2, top, inner / 2, inner / 2);
     }
     context.globalAlpha = 1;
     if (at === group.at) {

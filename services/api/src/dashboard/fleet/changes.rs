@@ -16,7 +16,8 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::row;
+use super::view::View;
+use super::{attention, row};
 use crate::dashboard::{Dashboard, layout, live};
 
 /// Shortest time between two messages: what an eye takes for at once.
@@ -43,6 +44,8 @@ enum Touched {
 
 struct Follower {
     dashboard: Arc<Dashboard>,
+    view: View,
+    may_act: bool,
     tips: watch::Receiver<Tip>,
     after: Tip,
     /// When the next message may be sent.
@@ -56,13 +59,24 @@ struct Follower {
 pub(super) fn follow(
     dashboard: Arc<Dashboard>,
     from: Option<Tip>,
+    view: View,
+    may_act: bool,
 ) -> impl Stream<Item = Event> + Send {
     let tips = dashboard.api.ledger.applied();
     let from = from.filter(|from| is_known(&dashboard, from));
     let after = from.unwrap_or_else(|| *tips.borrow());
     let looked_at = Instant::now();
     let sections = Vec::new();
-    let follower = Follower { dashboard, tips, after, not_before: looked_at, looked_at, sections };
+    let follower = Follower {
+        dashboard,
+        view,
+        may_act,
+        tips,
+        after,
+        not_before: looked_at,
+        looked_at,
+        sections,
+    };
     // Whatever happened before the stream began is in the rows that are fetched once it has.
     let begin = from.is_none().then(|| live::event("begin", &json!(after)));
     let changes = unfold(follower, |mut follower| async move {
@@ -115,8 +129,8 @@ impl Follower {
         self.dashboard.api.ledger.look(|state| {
             let (mut rows, mut gone) = (Vec::new(), Vec::new());
             for id in nodes {
-                match state.node(id) {
-                    Some(node) => rows.push(row::row(state, node)),
+                match state.node(id).filter(|node| state.selects(&self.view.selector, node)) {
+                    Some(node) => rows.push(row::row(state, &self.view, node)),
                     None => gone.push(id.to_string()),
                 }
             }
@@ -138,6 +152,10 @@ impl Follower {
                 match serde_json::from_slice(&stored.record) {
                     Ok(About { subject: Subject::Node(id) }) => drop(nodes.insert(id)),
                     Ok(About { subject: Subject::Conductor(_) }) | Err(_) => return Touched::Any,
+                    Ok(About { subject: Subject::Allocation(id) }) => {
+                        let ledger = &self.dashboard.api.ledger;
+                        nodes.extend(ledger.look(|state| state.allocation(id)?.outcome.node()));
+                    }
                     // Nothing else is on the map.
                     Ok(_) => {}
                 }
@@ -151,7 +169,12 @@ impl Follower {
     }
 
     fn changed_sections(&mut self) -> Vec<Event> {
-        let sections = [super::charts(&self.dashboard), layout::standing(&self.dashboard.api)];
+        let state = self.dashboard.api.ledger.state();
+        let sections = [
+            attention::causes(&state, self.view.nodes(&state), self.may_act),
+            super::charts(&self.dashboard),
+            layout::standing(&self.dashboard.api),
+        ];
         let made: Vec<_> =
             sections.into_iter().map(|section| (section.id, section.body.into_string())).collect();
         let changed = made.iter().filter(|section| !self.sections.contains(section));

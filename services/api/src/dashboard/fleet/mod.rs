@@ -1,32 +1,64 @@
 //! The fleet: every node as a cell of a map, and as a line of a list.
 
+mod attention;
 mod changes;
 mod row;
 mod table;
+mod view;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{Html, IntoResponse, Response};
+use bessemer_access::Who;
 use bessemer_domain::model::node::{Node, ProvisionState};
 use bessemer_domain::{State as ClusterState, Tip};
+use bessemer_wire::Failure;
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use self::view::View;
 use super::layout::{self, Page, Section, Tab};
+use super::node::may_act;
 use super::phase::Phase;
+use super::problem::Problem;
 use super::{Dashboard, Shared, live as stream};
+
+/// The filters beside the provision states: name, title and style.
+const FILTERS: [(&str, &str, &str); 3] = [
+    ("attention", "need attention", "failed"),
+    ("failed", "failed", "failed"),
+    ("maintenance", "in maintenance", ""),
+];
+
+/// Whether the node passes one of [`FILTERS`], or has the provision state of that name.
+fn passes(filter: &str, state: &ClusterState, node: &Node) -> bool {
+    match filter {
+        "" => true,
+        "attention" => {
+            !attention::reasons(state, node).is_empty() || attention::is_late(state, node)
+        }
+        "failed" => node.has_failed(),
+        "maintenance" => node.maintenance.is_some(),
+        name => name == node.provision.state.as_str(),
+    }
+}
 
 /// What is looked for.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Search {
-    /// Part of a name, id, MAC address, IP address, BMC address or image.
+    /// Part of a name, id, MAC address, IP address, BMC address, image, reason, owner or allocation.
     q: String,
-    /// A provision state.
+    /// A provision state, or one of [`FILTERS`].
     state: String,
+    /// A node selector. The page has only the nodes that match.
+    select: String,
+    /// The node key by which the map is grouped.
+    group: String,
     /// The key of a column, after `-` for descending order.
     sort: String,
     /// From 0.
@@ -37,7 +69,7 @@ impl Search {
     fn matches(&self, state: &ClusterState, node: &Node) -> bool {
         let wanted = self.q.trim().to_lowercase();
         let named = |name: &str| name.to_lowercase().contains(&wanted);
-        (self.state.is_empty() || self.state == node.provision.state.as_str())
+        passes(&self.state, state, node)
             && (wanted.is_empty()
                 || node.name.as_ref().is_some_and(|name| named(name.as_str()))
                 || node.id.to_string().starts_with(&wanted)
@@ -48,82 +80,120 @@ impl Search {
 /// `GET /`
 pub(super) async fn page(
     State(dashboard): Shared,
-    axum::Extension(who): axum::Extension<bessemer_access::Who>,
+    Extension(who): Extension<Who>,
     Query(search): Query<Search>,
-) -> Html<String> {
+) -> Response {
     let state = dashboard.api.ledger.state();
+    let mut page = Page { tab: Tab::Fleet, title: "Fleet", live: None, scripts: &[] };
+    let view = match View::try_new(&search) {
+        Ok(view) => view,
+        Err(invalid) => {
+            let main = html! {
+                (form(&state, &search, &View::default()))
+                p.panel.problem role="alert" { (layout::with_code(&invalid.to_string())) }
+            };
+            let body = Html(page.with(&dashboard.api, &main).into_string());
+            return (axum::http::StatusCode::BAD_REQUEST, body).into_response();
+        }
+    };
     let main = html! {
-        (filters(&state, &search))
+        (form(&state, &search, &view))
+        (filters(&state, &search, &view))
         section.panel #map aria-label="Map of the fleet" hidden {
             div #cells {}
             p.note #pointed aria-live="polite" { "Point at a cell, or move with the arrow keys; Enter opens the node." }
         }
+        (layout::placed(&attention::causes(&state, view.nodes(&state), may_act(&who))))
         (layout::placed(&charts(&dashboard)))
-        (table::table(&state, &search, super::node::may_act(&who)))
+        (table::table(&state, &search, &view, may_act(&who)))
     };
-    let page = Page {
-        tab: Tab::Fleet,
-        title: "Fleet",
-        live: Some("/fleet/live"),
-        scripts: &["map.js", "fleet.js"],
-    };
-    Html(page.with(&dashboard.api, &main).into_string())
+    let live = format!("/fleet/live?{}", search.query("", "", 0));
+    page.live = Some(&live);
+    page.scripts = &["map.js", "fleet.js"];
+    Html(page.with(&dashboard.api, &main).into_string()).into_response()
 }
 
 /// `GET /fleet.json`: all rows at once, for the map.
-pub(super) async fn snapshot(State(dashboard): Shared) -> Response {
+pub(super) async fn snapshot(
+    State(dashboard): Shared,
+    Query(search): Query<Search>,
+) -> Result<Response, Problem> {
+    let view = View::try_new(&search).map_err(Failure::from)?;
     let state = dashboard.api.ledger.state();
     // Tens of thousands of rows take a moment.
-    let made = tokio::task::spawn_blocking(move || row::snapshot(&state).to_string()).await;
+    let made = tokio::task::spawn_blocking(move || row::snapshot(&state, &view).to_string()).await;
     let headers = [(axum::http::header::CONTENT_TYPE, "application/json")];
-    (headers, made.unwrap_or_default()).into_response()
+    Ok((headers, made.unwrap_or_default()).into_response())
 }
 
 /// `GET /fleet/live`: rows as they change. The query says up to where the page was told before, if it was.
 pub(super) async fn live(
     from: Result<Query<Tip>, QueryRejection>,
     State(dashboard): Shared,
-) -> Response {
+    Extension(who): Extension<Who>,
+    Query(search): Query<Search>,
+) -> Result<Response, Problem> {
+    let view = View::try_new(&search).map_err(Failure::from)?;
     let from = from.ok().map(|Query(from)| from);
-    let changes = changes::follow(Arc::clone(&dashboard), from);
-    stream::answer(&dashboard, changes)
+    let changes = changes::follow(Arc::clone(&dashboard), from, view, may_act(&who));
+    Ok(stream::answer(&dashboard, changes))
 }
 
-fn filters(state: &ClusterState, search: &Search) -> Markup {
-    let mut counts = BTreeMap::<ProvisionState, u64>::new();
-    for node in state.nodes() {
-        *counts.entry(node.provision.state).or_default() += 1;
-    }
-    let total: u64 = counts.values().sum();
+fn form(state: &ClusterState, search: &Search, view: &View) -> Markup {
+    const SEARCHED: &str = "Name, MAC, image, reason or owner";
     html! {
         form.filters action="/" method="get" role="search" {
             h1 { "Fleet" }
+            input type="hidden" name="state" value=(search.state);
             label.field {
-                span.hidden { "Name, MAC, BMC or image" }
-                input #search type="search" name="q" value=(search.q) placeholder="Name, MAC, BMC or image" autocomplete="off";
+                span.hidden { (SEARCHED) }
+                input #search type="search" name="q" value=(search.q) placeholder=(SEARCHED)
+                    autocomplete="off";
+            }
+            label.field {
+                span.hidden { "Selector" }
+                input #select type="search" name="select" value=(search.select) spellcheck="false"
+                    placeholder="Selector: extra.rack in (r1,r2)";
             }
             label.field #grouping hidden {
                 "grouped by "
-                select #group {
+                select #group name="group" {
                     option value="" { "nothing" }
-                    option value="group" { "conductor group" }
-                    option value="conductor" { "conductor" }
-                    option value="class" { "resource class" }
+                    @for key in view.keys(state) { option selected[key == search.group] { (key) } }
                 }
             }
-            noscript { button { "Search" } }
+            button { "Search" }
         }
-        div.states #states role="group" aria-label="Nodes by provision state" {
-            a.state href="/" data-state="" aria-current=[search.state.is_empty().then_some("true")] {
-                "all " b { (layout::grouped(total)) }
+    }
+}
+
+fn filters(state: &ClusterState, search: &Search, view: &View) -> Markup {
+    let nodes: Vec<_> = view.nodes(state).collect();
+    let mut counts = BTreeMap::<ProvisionState, usize>::new();
+    for node in &nodes {
+        *counts.entry(node.provision.state).or_default() += 1;
+    }
+    let chip = |name: &str, style: &str, count: usize, title: Markup| {
+        let is_current = search.state == name;
+        html! {
+            a class={ "state " (style) } href={ "/?" (search.query(name, &search.sort, 0)) }
+                data-state=(name) aria-current=[is_current.then_some("true")]
+                hidden[count == 0 && !is_current && !name.is_empty()] {
+                (title) " " b { (layout::grouped(count as u64)) }
+            }
+        }
+    };
+    html! {
+        div.states #states role="group" aria-label="Filters" {
+            (chip("", "", nodes.len(), html! { "all" }))
+            @for (name, title, style) in FILTERS {
+                @let count = nodes.iter().filter(|node| passes(name, state, node)).count();
+                (chip(name, style, count, html! { (title) }))
             }
             @for state in ProvisionState::ALL {
-                @let count = counts.get(state).copied().unwrap_or_default();
-                a class={ "state " (Phase::of(*state).name()) } href=(format!("/?state={}", state.as_str().replace(" ", "+"))) data-state=(state)
-                    aria-current=[(search.state == state.as_str()).then_some("true")] hidden[count == 0] {
-                    span.mark aria-hidden="true" { (Phase::of(*state).mark()) }
-                    (state) " " b { (layout::grouped(count)) }
-                }
+                @let phase = Phase::of(*state);
+                @let title = html! { span.mark aria-hidden="true" { (phase.mark()) } (state) };
+                (chip(state.as_str(), phase.name(), *counts.get(state).unwrap_or(&0), title))
             }
         }
     }

@@ -6,10 +6,12 @@ use bessemer_domain::{State, Timestamp};
 use bessemer_wire::{quantity, redact};
 use serde_json::{Value, json};
 
+use super::attention;
+use super::view::View;
 use crate::dashboard::phase::Phase;
 
 /// The states that rows refer to by their place, and every row.
-pub(super) fn snapshot(state: &State) -> Value {
+pub(super) fn snapshot(state: &State, view: &View) -> Value {
     let states: Vec<_> = ProvisionState::ALL
         .iter()
         .map(|state| {
@@ -17,14 +19,14 @@ pub(super) fn snapshot(state: &State) -> Value {
             json!({ "name": state.as_str(), "phase": phase.name(), "mark": phase.mark() })
         })
         .collect();
-    let rows: Vec<_> = state.nodes().map(|node| row(state, node)).collect();
+    let rows: Vec<_> = view.nodes(state).map(|node| row(state, view, node)).collect();
     json!({ "revision": state.tip().revision.0, "states": states, "rows": rows })
 }
 
 /// `[id, name, version, state, since, group, class, conductor, flags, what it waits for, since,
-/// until, details, search terms]`. Times are milliseconds since 1970, or 0 for none. Flags: 1 in
-/// maintenance, 2 has an error, 4 is drawn as failed.
-pub(super) fn row(state: &State, node: &Node) -> Value {
+/// until, details, search terms, group on the map]`. Times are milliseconds since 1970, or 0 for
+/// none. Flags: 1 in maintenance, 2 has an error, 4 is drawn as failed.
+pub(super) fn row(state: &State, view: &View, node: &Node) -> Value {
     let wait = effects::waiting_on(state, node);
     let (what, since, until) = match &wait {
         Some(wait) => {
@@ -49,8 +51,9 @@ pub(super) fn row(state: &State, node: &Node) -> Value {
         what,
         since,
         until,
-        details(node),
+        details(state, node),
         search_terms(state, node),
+        view.group_of(state, node),
     ])
 }
 
@@ -62,17 +65,20 @@ pub(super) fn without_separators(text: &str) -> String {
 /// The search terms besides name and id. The page's own redaction cannot recognize a URL
 /// without its separators, and a match would reveal a secret, so the address is redacted here.
 pub(super) fn search_terms(state: &State, node: &Node) -> String {
-    let [_, image, addresses, ..] = details(node);
+    let [_, image, addresses, _, reasons, owner, allocation] = details(state, node);
     let prefix = node.spec.hardware_type().and_then(HardwareType::key_prefix);
     let bmc = prefix.and_then(|it| node.spec.driver_info.get(&format!("{it}_address"))?.as_str());
-    let mut terms = vec![image, addresses];
+    let mut terms =
+        vec![image, addresses, reasons, owner, allocation, node.spec.resource_class.clone()];
+    terms.extend(node.last_error.as_deref().map(redact::text));
     terms.extend(bmc.map(redact::address));
     terms.extend(state.ports().of(node.id).map(|port| port.spec.address.to_string()));
     without_separators(terms.join(" ").trim())
 }
 
-/// Power, image, address, hardware and failure reason. Readers see them too, so URLs are redacted.
-pub(super) fn details(node: &Node) -> [String; 5] {
+/// Power, image, address, hardware, the reasons for attention, owner and allocation. Readers see
+/// them too, so URLs are redacted.
+pub(super) fn details(state: &State, node: &Node) -> [String; 7] {
     let deployment = node.deployment.as_deref();
     let source = deployment.and_then(|it| {
         it.spec.image.as_ref().map(|image| &image.source).or(it.spec.boot_iso.as_ref())
@@ -99,10 +105,13 @@ pub(super) fn details(node: &Node) -> [String; 5] {
         image.unwrap_or_default().to_owned(),
         addresses.join(", "),
         hardware.join(", "),
-        node.last_error
-            .as_deref()
-            .map(|error| redact::text(error).chars().take(200).collect())
-            .unwrap_or_default(),
+        attention::reasons(state, node),
+        match (node.spec.owner.as_str(), node.spec.lessee.as_str()) {
+            (owner, "") => owner.to_owned(),
+            ("", lessee) => format!("leased to {lessee}"),
+            (owner, lessee) => format!("{owner}, leased to {lessee}"),
+        },
+        node.allocation.map(|id| state.allocation_label(id)).unwrap_or_default(),
     ]
 }
 

@@ -6,6 +6,7 @@ use bessemer_domain::queries::effects;
 use bessemer_wire::time;
 use maud::{Markup, html};
 
+use super::view::View;
 use super::{Search, row};
 use crate::dashboard::phase::Phase;
 use crate::dashboard::{layout, node};
@@ -13,36 +14,40 @@ use crate::dashboard::{layout, node};
 const PAGE_ROWS: usize = 100;
 
 /// Key and title.
-const COLUMNS: [(&str, &str); 11] = [
+const COLUMNS: [(&str, &str); 13] = [
     ("name", "Node"),
     ("state", "State"),
     ("since", "For"),
+    ("why", "Problem, or waits for"),
+    ("owner", "Owner"),
+    ("allocation", "Allocation"),
     ("power", "Power"),
     ("image", "Image"),
     ("address", "Address"),
     ("hardware", "Hardware"),
-    ("why", "Waits for, or failure"),
     ("group", "Group"),
     ("class", "Class"),
     ("conductor", "Conductor"),
 ];
 
 /// The texts by which the columns are sorted. From the fourth on, they are also shown.
-fn cells(state: &State, node: &Node) -> [String; 11] {
-    let [power, image, address, hardware, failure] = row::details(node);
+fn cells(state: &State, node: &Node) -> [String; 13] {
+    let [power, image, address, hardware, failure, owner, allocation] = row::details(state, node);
     [
         node.label(),
         node.provision.state.to_string(),
         format!("{:020}", u64::MAX - node.provision.since.as_micros()),
-        power,
-        image,
-        address,
-        hardware,
         if failure.is_empty() {
             effects::waiting_on(state, node).map(|wait| wait.what).unwrap_or_default()
         } else {
             failure
         },
+        owner,
+        allocation,
+        power,
+        image,
+        address,
+        hardware,
         node.spec.conductor_group.clone(),
         node.spec.resource_class.clone(),
         state.owner(node).map(ToString::to_string).unwrap_or_default(),
@@ -51,9 +56,15 @@ fn cells(state: &State, node: &Node) -> [String; 11] {
 
 impl Search {
     fn link(&self, sort: &str, page: usize) -> String {
+        format!("/?{}", self.query(&self.state, sort, page))
+    }
+
+    pub(super) fn query(&self, state: &str, sort: &str, page: usize) -> String {
         let pairs = [
             ("q", self.q.as_str()),
-            ("state", &self.state),
+            ("state", state),
+            ("select", &self.select),
+            ("group", &self.group),
             ("sort", sort),
             ("page", &page.to_string()),
         ]
@@ -64,17 +75,17 @@ impl Search {
                 percent_encoding::utf8_percent_encode(&value, percent_encoding::NON_ALPHANUMERIC)
             )
         });
-        format!("/?{}", encoded.join("&"))
+        encoded.join("&")
     }
 }
 
-pub(super) fn table(state: &State, search: &Search, may_act: bool) -> Markup {
+pub(super) fn table(state: &State, search: &Search, view: &View, may_act: bool) -> Markup {
     let is_descending = search.sort.starts_with('-');
     let sorted = COLUMNS
         .iter()
         .position(|(key, _)| *key == search.sort.trim_start_matches('-'))
         .unwrap_or_default();
-    let mut found: Vec<_> = state.nodes().filter(|node| search.matches(state, node)).collect();
+    let mut found: Vec<_> = view.nodes(state).filter(|node| search.matches(state, node)).collect();
     found.sort_by_cached_key(|node| {
         (
             if sorted == 0 {

@@ -24,6 +24,8 @@ pub(in crate::dashboard) struct Fields {
     pub(super) command_id: String,
     /// Of a selection: their ids, separated by commas.
     pub(super) nodes: String,
+    /// Limits the action to the nodes whose failed operation it repeats.
+    pub(super) retry: bool,
     pub(super) ssh_key: String,
     pub(super) wait_for_boot: bool,
     pub(super) reason: String,

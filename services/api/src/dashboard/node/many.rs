@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
-use bessemer_domain::model::node::Node;
+use bessemer_domain::model::node::{Node, Verb};
 use bessemer_domain::{FeatureLevel, Invalid};
 use bessemer_wire::Failure;
 use futures::{StreamExt, stream};
@@ -16,13 +16,13 @@ use uuid::Uuid;
 
 use super::act::send;
 use super::form::Fields;
-use super::preview;
 use super::verb::Action;
+use super::{preview, retry};
 use crate::dashboard::layout::{Page, Tab, natural_key};
 use crate::dashboard::problem::Problem;
 use crate::dashboard::{Dashboard, Shared};
 
-const NODES_MAX: usize = 1000;
+pub(super) const NODES_MAX: usize = 1000;
 const AT_ONCE: usize = 16;
 
 /// The choice of actions above the table.
@@ -75,17 +75,19 @@ pub(in crate::dashboard) async fn form(
     let action = action(values("action").next().unwrap_or_default())?;
     let nodes = selected(&dashboard, values("node"))?;
     let include_allocated = values("include_allocated").any(|it| it == "true");
-    let fields = Fields { include_allocated, ..Fields::default() };
+    let retry = values("retry").any(|it| it == "true");
+    let fields = Fields { include_allocated, retry, ..Fields::default() };
     Ok(page(&dashboard, &who, action, &nodes, &fields, html! {}).await)
 }
 
 /// Names the allocated nodes that are left out, and offers the same form with them.
-fn allocated_note(action: Action, selected: &[Node], allocated: &[&Node]) -> Markup {
+fn allocated_note(action: Action, retry: bool, selected: &[Node], allocated: &[&Node]) -> Markup {
     let names: Vec<_> = allocated.iter().map(|node| node.label()).collect();
     html! { @if !allocated.is_empty() {
         form method="post" action="/selection" {
             input type="hidden" name="action" value=(action.name());
             input type="hidden" name="include_allocated" value="true";
+            input type="hidden" name="retry" value=(retry);
             @for node in selected { input type="hidden" name="node" value=(node.id); }
             p.note {
                 "Left out because they are allocated: " (names.join(", ")) " "
@@ -105,13 +107,15 @@ async fn page(
     notice: Markup,
 ) -> Html<String> {
     let selected = nodes;
-    let (nodes, left_out): (Vec<_>, Vec<_>) = nodes
-        .iter()
-        .partition(|node| action.applies(node.provision.state, node.maintenance.is_some()));
+    let state = dashboard.api.ledger.state();
+    let (nodes, left_out): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| {
+        action.applies(node.provision.state, node.maintenance.is_some())
+            && (!values.retry || retry::action(&state, node) == Some(action))
+    });
     let skips = action.disturbs_allocation() && !values.include_allocated;
     let (allocated, nodes): (Vec<_>, Vec<_>) =
         nodes.into_iter().partition(|node| skips && node.allocation.is_some());
-    let allocated = allocated_note(action, selected, &allocated);
+    let allocated = allocated_note(action, values.retry, selected, &allocated);
     let ids: Vec<_> = nodes.iter().map(|node| node.id.to_string()).collect();
     let names: Vec<_> = nodes.iter().map(|node| node.label()).collect();
     let left_out: Vec<_> = left_out
@@ -138,11 +142,15 @@ async fn page(
                     p.note { "Left out because of their state: " (left_out.join(", ")) }
                 }
                 (allocated)
+                @if values.retry && nodes.iter().any(|node| retry::provides(&state, node)) {
+                    p.note { "The next page previews the cleaning, and asks you to confirm it." }
+                }
                 @if let Some(what) = action.consequence() { p.warning { "On each: " (what) } }
                 form method="post" action=(format!("/selection/{}", action.name())) {
                     input type="hidden" name="command_id" value=(Uuid::new_v4());
                     input type="hidden" name="nodes" value=(ids.join(","));
                     input type="hidden" name="include_allocated" value=(values.include_allocated);
+                    input type="hidden" name="retry" value=(values.retry);
                     (preview)
                     (fields)
                     div.actions {
@@ -169,6 +177,12 @@ pub(in crate::dashboard) async fn act(
     if fields.preview {
         return Ok(page(&dashboard, &who, action, &nodes, &fields, html! {}).await.into_response());
     }
+    let state = dashboard.api.ledger.state();
+    // A node may have recovered since the form was shown.
+    let is_due = |node: &Node| !fields.retry || retry::action(&state, node) == Some(action);
+    let nodes: Vec<_> = nodes.into_iter().filter(is_due).collect();
+    let uncleaned = nodes.iter().filter(|node| fields.retry && retry::provides(&state, node));
+    let uncleaned: Vec<_> = uncleaned.map(|node| node.id.to_string()).collect();
     let form_id = fields.command_id.parse().unwrap_or_else(|_| Uuid::new_v4());
     let (count, api, who) = (nodes.len(), &dashboard.api, &who);
     let needs_unallocated = action.disturbs_allocation()
@@ -183,14 +197,14 @@ pub(in crate::dashboard) async fn act(
     };
     let outcomes: Vec<_> = stream::iter(nodes).map(one).buffered(AT_ONCE).collect().await;
     let refused: Vec<_> = outcomes.into_iter().flatten().collect();
-    if refused.is_empty() {
+    if refused.is_empty() && uncleaned.is_empty() {
         return Ok(Redirect::to("/").into_response());
     }
     let mut by_message = BTreeMap::<_, Vec<_>>::new();
     for (node, problem) in &refused {
         by_message.entry(problem.message()).or_default().push(node);
     }
-    let notice = html! {
+    let notice = html! { @if !refused.is_empty() {
         div.panel.problem role="alert" {
             p { b { (action.title()) ": " (refused.len()) " of " (count) " refused" } }
             ul { @for (message, nodes) in &by_message { li {
@@ -201,7 +215,13 @@ pub(in crate::dashboard) async fn act(
             } } }
             @if refused.len() < count { p { "The others accepted it." } }
         }
-    };
+    } };
+    if !uncleaned.is_empty() {
+        let nodes = selected(&dashboard, uncleaned.iter().map(String::as_str))?;
+        let fields = Fields { retry: false, ..fields };
+        let provide = Action::Provision(Verb::Provide);
+        return Ok(page(&dashboard, who, provide, &nodes, &fields, notice).await.into_response());
+    }
     let nodes: Vec<_> = refused.into_iter().map(|(node, _)| node).collect();
     Ok((StatusCode::CONFLICT, page(&dashboard, who, action, &nodes, &fields, notice).await)
         .into_response())

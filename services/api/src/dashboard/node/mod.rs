@@ -10,8 +10,10 @@ mod history;
 pub(super) mod logs;
 pub(super) mod many;
 pub(super) mod network;
+mod operations;
 mod panels;
 mod preview;
+pub(super) mod retry;
 mod verb;
 mod waterfall;
 
@@ -23,6 +25,7 @@ use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Response};
 use bessemer_access::{Role, Who};
 use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::operation::Operation;
 use bessemer_domain::{State as ClusterState, Subject};
 use bessemer_ledger::StoredEvent;
 use bessemer_proto::v1;
@@ -51,6 +54,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(400);
 struct Known {
     node: v1::Node,
     ports: Vec<String>,
+    /// Newest first.
+    operations: Vec<Operation>,
     /// The newest, oldest first.
     events: Vec<StoredEvent>,
 }
@@ -129,7 +134,10 @@ fn known(dashboard: &Dashboard, id: NodeId) -> Result<Known, Problem> {
         after = filter::record(last)?.sequence;
         events.extend(batch);
     }
-    Ok(Known { node: Clearance::Redacted.message(node)?, ports, events })
+    let operations = api.ledger.look(|state| {
+        state.operations().of(id).rev().take(operations::SHOWN_MAX).cloned().collect()
+    });
+    Ok(Known { node: Clearance::Redacted.message(node)?, ports, operations, events })
 }
 
 impl Known {
@@ -166,6 +174,7 @@ fn sections(known: &Known, may_act: bool, health: Option<&v1::NodeHealth>) -> Ve
         Section::new("head", panels::head(known, may_act)),
         Section::new("waiting", panels::waiting(known)),
         Section::new("waterfall", waterfall::waterfall(&events)),
+        Section::new("operations", operations::panel(&known.operations, may_act)),
         Section::new("facts", panels::facts(known)),
         Section::new("health", health.map(health::panels).unwrap_or_default()),
         Section::new("history", history::history(&events, known)),

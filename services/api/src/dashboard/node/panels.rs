@@ -11,6 +11,7 @@ use crate::dashboard::chart;
 use crate::dashboard::layout::{
     self, ago, code, facts as list, lasting, state_chip, text, until, with_code,
 };
+use crate::operations::diagnose::causes::headline;
 
 /// Name, state, and what can be done.
 pub(super) fn head(known: &Known, may_act: bool) -> Markup {
@@ -41,7 +42,9 @@ pub(super) fn head(known: &Known, may_act: bool) -> Markup {
         }
         @if !status.last_error.is_empty() {
             div.panel.problem {
-                p { b { "Last error: " } (status.last_error) }
+                @let cause = headline(&status.last_error);
+                p { b { (with_code(&cause)) } }
+                @if cause != status.last_error { p.note { (status.last_error) } }
                 @if !status.failure_reason.is_empty() {
                     p { code { (status.failure_reason) } ": " (with_code(&status.failure_remedy)) }
                 }

@@ -8,6 +8,9 @@ use super::examine::{examples, label};
 
 const CAUSE_CHARS_MAX: usize = 400;
 
+/// A shorter end of an error, such as "timed out", needs the part before it.
+const HEADLINE_BYTES_MIN: usize = 40;
+
 /// A finding's message and advice for each cause, the most frequent first.
 pub(super) fn by_cause(nodes: &[Node]) -> Vec<(String, String)> {
     let mut groups = BTreeMap::<_, (&str, Vec<&str>)>::new();
@@ -54,8 +57,31 @@ fn cause_in(error: &str) -> &str {
     cause.split(". Seen: ").next().unwrap_or(cause)
 }
 
+/// The innermost cause of an error, without the context before it and the advice after it.
+pub(crate) fn headline(error: &str) -> String {
+    let cause = cause_in(error);
+    let mut depth = 0_usize;
+    let mut starts = vec![0];
+    let mut end = cause.len();
+    for (at, character) in cause.char_indices() {
+        let is_separator = depth == 0 && cause[at..].chars().nth(1) == Some(' ');
+        match character {
+            '(' => depth += 1,
+            ')' => depth = depth.saturating_sub(1),
+            ':' if is_separator => starts.push(at + 2),
+            ';' if is_separator => {
+                end = at;
+                break;
+            }
+            _ => {}
+        }
+    }
+    let start = starts.into_iter().rfind(|start| start + HEADLINE_BYTES_MIN <= end);
+    shortened(&cause[start.unwrap_or_default()..end])
+}
+
 /// A cause without what differs between nodes: addresses, ids, sizes and times. An HTTP status stays.
-fn pattern(cause: &str, label: &str) -> String {
+pub(crate) fn pattern(cause: &str, label: &str) -> String {
     let is_common = |word: &&str| {
         let word = word.trim_matches(|it: char| !it.is_alphanumeric());
         let is_status = word.parse().is_ok_and(|status: u16| (400..600).contains(&status));
@@ -95,6 +121,24 @@ mod tests {
             ..NodeStatus::default()
         };
         node(name, status)
+    }
+
+    #[test]
+    fn headline_is_the_innermost_cause() {
+        for (error, expected) in [
+            (
+                "verify failed: gave up; last: GET /a: tcp connect error: Connection refused (os error 111)",
+                "tcp connect error: Connection refused (os error 111)",
+            ),
+            (
+                "deploy failed: s3://a/b: the server returned 403 Forbidden (Denied: no; never); ask",
+                "the server returned 403 Forbidden (Denied: no; never)",
+            ),
+            ("no agent; likely cause: no DHCP. Seen: powered on", "no DHCP"),
+            ("é: ", "é: "),
+        ] {
+            assert_eq!(headline(error), expected);
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Examines the whole site, and says what is wrong and what to do about it.
 
-mod causes;
+pub(crate) mod causes;
 mod cleaning;
 mod clocks;
 mod events;

@@ -1,0 +1,69 @@
+//! The selector and the grouping of the fleet's page, which the member evaluates for each row.
+
+use std::collections::BTreeSet;
+
+use bessemer_domain::model::node::Node;
+use bessemer_domain::model::selector::{Field, NodeKey, Selector};
+use bessemer_domain::{Invalid, State};
+use bessemer_wire::filter::selector_from_proto;
+use bessemer_wire::redact;
+use serde_json::{Value, json};
+
+use super::Search;
+
+/// The most keys of `extra` that the page offers. Its URL can name any other.
+const EXTRA_KEYS_MAX: usize = 50;
+
+#[derive(Default)]
+pub(super) struct View {
+    pub(super) selector: Selector,
+    group: Option<NodeKey>,
+}
+
+impl View {
+    pub(super) fn try_new(search: &Search) -> Result<Self, Invalid> {
+        Ok(Self {
+            selector: selector_from_proto(search.select.trim())?,
+            group: (!search.group.is_empty()).then(|| search.group.parse()).transpose()?,
+        })
+    }
+
+    pub(super) fn nodes<'a>(&self, state: &'a State) -> impl Iterator<Item = &'a Node> {
+        state.nodes().filter(|node| state.selects(&self.selector, node))
+    }
+
+    /// The title of the node's group on the map.
+    pub(super) fn group_of(&self, state: &State, node: &Node) -> String {
+        let Some(key) = &self.group else { return String::new() };
+        let mut title = json!(state.values_of(key, node).join(", "));
+        if title == "" {
+            return format!("no {key}");
+        }
+        // The name of any key on the path can make the value a secret.
+        for name in key.to_string().split('.') {
+            let mut named = json!({ name: title });
+            redact::value(&mut named);
+            title = named[name].take();
+        }
+        title.as_str().unwrap_or_default().to_owned()
+    }
+
+    /// The keys to group by: those that nodes have in `extra`, and then the fields.
+    pub(super) fn keys(&self, state: &State) -> Vec<String> {
+        let mut extra = BTreeSet::new();
+        for (key, value) in state.nodes().flat_map(|node| &node.spec.extra) {
+            match value {
+                Value::Object(inner) => {
+                    extra.extend(inner.keys().map(|it| format!("extra.{key}.{it}")))
+                }
+                _ => extra.extend([format!("extra.{key}")]),
+            }
+        }
+        let usable = extra.into_iter().filter(|key| key.parse::<NodeKey>().is_ok());
+        let mut keys: Vec<_> = usable.take(EXTRA_KEYS_MAX).collect();
+        let fields = Field::ALL.iter().filter(|it| **it != Field::Name);
+        keys.extend(fields.map(|it| it.as_str().to_owned()));
+        keys.extend(self.group.as_ref().map(ToString::to_string).filter(|it| !keys.contains(it)));
+        keys
+    }
+}

@@ -1,0 +1,71 @@
+//! The action that repeats a node's failed operation.
+
+use std::collections::BTreeMap;
+
+use bessemer_domain::State;
+use bessemer_domain::model::node::{Node, PowerTarget, ProvisionState, Verb};
+use bessemer_domain::model::operation::{Ending, OperationKind};
+use maud::{Markup, html};
+
+use super::many::NODES_MAX;
+use super::verb::Action;
+
+/// `None` if the node has not failed, or if only its operator knows the order's arguments.
+pub(super) fn action(state: &State, node: &Node) -> Option<Action> {
+    let verb = match node.provision.state {
+        _ if !node.has_failed() => return None,
+        ProvisionState::Enroll | ProvisionState::CleanFailed => Verb::Manage,
+        ProvisionState::InspectFailed => Verb::Inspect,
+        // Without an image, this repeats each node's own deployment.
+        ProvisionState::DeployFailed => Verb::Rebuild,
+        ProvisionState::Error => Verb::Undeploy,
+        ProvisionState::RescueFailed => Verb::Rescue,
+        ProvisionState::UnrescueFailed => Verb::Unrescue,
+        _ => return power_action(state, node),
+    };
+    Some(Action::Provision(verb))
+}
+
+fn power_action(state: &State, node: &Node) -> Option<Action> {
+    let last = state.operations().of(node.id).next_back()?;
+    last.end.as_ref().filter(|end| end.result.state == Ending::Failed)?;
+    let OperationKind::Power { target, boot_device: None } = last.order.kind else { return None };
+    match target {
+        PowerTarget::On => Some(Action::PowerOn),
+        PowerTarget::Off => Some(Action::PowerOff),
+        PowerTarget::SoftOff => Some(Action::SoftOff),
+        PowerTarget::Reboot => Some(Action::Reboot),
+        _ => None,
+    }
+}
+
+/// Whether the retry goes on with `provide` after `manage`. A manual cleaning does not: its node
+/// was not meant to be erased and offered.
+pub(super) fn provides(state: &State, node: &Node) -> bool {
+    let last = state.operations().of(node.id).rfind(|it| it.order.kind.is_provisioning());
+    node.provision.state == ProvisionState::CleanFailed
+        && last.is_some_and(|it| it.order.kind != OperationKind::Provision(Verb::Clean))
+}
+
+/// A button for each action that the nodes need. It leads to the usual confirmation.
+pub(in crate::dashboard) fn buttons(state: &State, nodes: &[&Node]) -> Markup {
+    let mut by_action = BTreeMap::<_, Vec<_>>::new();
+    for node in nodes {
+        let Some(action) = action(state, node) else { continue };
+        let title = match node.provision.state {
+            ProvisionState::CleanFailed if provides(state, node) => "Retry cleaning".to_owned(),
+            ProvisionState::CleanFailed => action.title(),
+            ProvisionState::DeployFailed => "Retry deployment".to_owned(),
+            _ => format!("Retry {}", action.title().to_lowercase()),
+        };
+        by_action.entry((title, action.name())).or_default().push(node.id);
+    }
+    html! { @for ((title, action), ids) in by_action {
+        form method="post" action="/selection" {
+            input type="hidden" name="action" value=(action);
+            input type="hidden" name="retry" value="true";
+            @for id in ids.iter().take(NODES_MAX) { input type="hidden" name="node" value=(id); }
+            button { (title) " (" (ids.len().min(NODES_MAX)) ")…" }
+        }
+    } }
+}
