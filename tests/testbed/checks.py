@@ -21,6 +21,10 @@ def check(condition: object, problem: str) -> None:
         raise Failure(problem)
 
 
+def check_contains(text: str, expected: str, subject: str) -> None:
+    check(expected in text, f"{subject} lacks `{expected}`:\n{text[-3000:]}")
+
+
 def wait_until(condition: Callable[[], object], what: str, seconds: float = TIMEOUT) -> None:
     deadline = time.monotonic() + seconds
     while not condition():
