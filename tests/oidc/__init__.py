@@ -1,0 +1,1 @@
+"""Tests against a real OpenID Connect provider. See docs/testing.md."""
