@@ -35,6 +35,8 @@ suite tempest ci programs "Ironic's own API tests" tests/ironic/run-tempest
 suite model ci programs "orders in a changing world: regressions and fixed seeds" tests/model/run
 suite secrets ci programs "planted secrets in every response, page, log and bundle" tests/secrets/run
 suite failures ci programs "broken deployments name their causes; logs, consoles by SSH, BMC restarts" tests/failures/run
+suite s3 ci programs "images from a real S3 server, and backups to it" tests/s3/run
+suite oidc ci programs "sign-in, tokens and roles with a real OpenID Connect provider" tests/oidc/run
 suite sdk ci programs "the Python SDK, its example controller, and Go stubs" tests/sdk/run
 suite deploy ci programs "virtual machine: enroll, inspect, clean, deploy" "tests/e2e-vm/run deploy"
 suite old-raid ci programs "virtual machine: a tenant's software RAID" "tests/used-servers/run foreign-arrays"
