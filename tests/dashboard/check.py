@@ -9,6 +9,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 
 from fleet import LIMIT_SECONDS, MBR, Fleet, SlowImage
+from test_triage import triage
 from test_workflows import deploy_a_selection, enroll_and_delete
 
 PAGES = ["/", "/stuck", "/rollouts", "/images", "/cluster", "/events", "/doctor"]
@@ -228,6 +229,12 @@ def main():
                                  (enroll_and_delete, (fleet,)), (deploy_a_selection, (fleet,))]:
                 check(browser, *given)
                 print(f"{check.__name__}: fine")
+        finally:
+            fleet.close()
+        fleet = Fleet()
+        try:
+            triage(Browser(playwright, fleet.url), fleet)
+            print("triage: fine")
         finally:
             fleet.close()
         fleet = Fleet(machines=arguments.nodes)

@@ -75,7 +75,7 @@ pub(super) fn causes<'a>(
             div.scroll tabindex="0" { table {
                 thead { tr {
                     th.right { "Count" } th { "Cause" } th { "Nodes" }
-                    @if may_act { th { span.hidden { "Retry" } } }
+                    @if may_act { th.right { "Action" } }
                 } }
                 tbody {
                     @for nodes in groups.into_iter().take(CAUSES_MAX) {

@@ -100,6 +100,7 @@ pub(super) async fn page(
         (form(&state, &search, &view))
         (filters(&state, &search, &view))
         section.panel #map aria-label="Map of the fleet" hidden {
+            h2.hidden { "Map" }
             div #cells {}
             p.note #pointed aria-live="polite" { "Point at a cell, or move with the arrow keys; Enter opens the node." }
         }
