@@ -411,3 +411,28 @@ async fn token_issue_says_in_every_format_that_the_token_is_live() {
     }
     assert!(!stderr("token issue ada --role reader --offline").contains("live"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn auditor_verifies_the_history_and_other_roles_are_refused() {
+    let cluster = Cluster::start(&Options { conductors: 1, ..alone() }).await.unwrap();
+    let admin = |line: &str| cluster.bessemer(&[1], &line.split(' ').collect::<Vec<_>>()).unwrap();
+    let info = "--driver-info ipmi_password=hunter2 --extra url=https://a/b?signature=hunter2";
+    assert!(admin(&format!("node create --name n --driver fake {info}")).status.success());
+    for (role, code) in [("auditor", 0), ("reader", 2), ("operator", 2), ("admin --project a", 2)] {
+        let issued = admin(&format!("token issue ada -o json --role {role}"));
+        let issued: Value = serde_json::from_slice(&issued.stdout).unwrap();
+        let run = |words: &[&str]| bessemer(&cluster, issued["token"].as_str().unwrap(), words);
+        let verified = run(&["event", "verify"]);
+        let stderr = String::from_utf8_lossy(&verified.stderr);
+        assert_eq!(verified.status.code(), Some(code), "{role}: {stderr}");
+        assert!(!stderr.contains("broken"), "{stderr}");
+        assert_eq!(stderr.contains("--role auditor"), code == 2, "{stderr}");
+        if role == "auditor" {
+            assert_eq!(run(&["node", "delete", "n"]).status.code(), Some(2));
+            let shown =
+                String::from_utf8(run(&["node", "show", "n", "-o", "json"]).stdout).unwrap();
+            assert!(shown.contains("https://a/b") && !shown.contains("hunter2"), "{shown}");
+        }
+    }
+    assert_eq!(admin("token issue ada --role auditor --project a").status.code(), Some(2));
+}
