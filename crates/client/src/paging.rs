@@ -56,10 +56,10 @@ impl Client {
     }
 }
 
-fn selector_ignored() -> Error {
+pub(crate) fn selector_ignored() -> Error {
     Error::Refused(Box::new(Refusal {
         code: tonic::Code::FailedPrecondition,
-        reason: "NOT_YET_SUPPORTED".to_owned(),
+        reason: "FILTER_IGNORED".to_owned(),
         message: "the member does not support this selector; upgrade all members".to_owned(),
         metadata: [("field".to_owned(), "filter.selector".to_owned())].into(),
     }))

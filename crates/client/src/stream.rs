@@ -13,6 +13,7 @@ use futures::stream::try_unfold;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::paging::selector_ignored;
 use crate::retry::Attempts;
 use crate::rpc::service;
 use crate::{Client, Error};
@@ -115,7 +116,8 @@ impl Client {
         &self,
         request: v1::WatchNodesRequest,
     ) -> impl Stream<Item = Result<v1::WatchNodesResponse, Error>> + Send + Unpin + 'static {
-        resuming(Resuming {
+        let has_selector = request.filter.as_ref().is_some_and(|it| !it.selector.is_empty());
+        let updates = resuming::<_, v1::WatchNodesResponse>(Resuming {
             client: self.clone(),
             attempts: Attempts::new("watch_nodes"),
             request,
@@ -135,7 +137,14 @@ impl Client {
             },
             endless: true,
             stream: None,
-        })
+        });
+        // An older member ignores the selector.
+        Box::pin(futures::stream::try_unfold(updates, move |mut updates| async move {
+            match futures::TryStreamExt::try_next(&mut updates).await? {
+                Some(it) if has_selector && !it.selector_applied => Err(selector_ignored()),
+                update => Ok(update.map(|it| (it, updates))),
+            }
+        }))
     }
 
     /// Operations as they start and end, across the failure of a member.

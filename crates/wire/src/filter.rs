@@ -58,8 +58,8 @@ pub fn to_selector(mut filter: NodeFilter) -> Result<Selector, Invalid> {
         require(Field::Trait, vec![name.parse::<Trait>()?.to_string()]);
     }
     for (field, text) in text_fields(&mut filter).into_iter().filter(|it| !it.1.is_empty()) {
-        // A malformed `chassis_id` has always matched no node.
-        let value = if field == Field::Chassis { take(text) } else { field.normalize(text)? };
+        // A malformed `chassis_id` or `fault` has always matched no node.
+        let value = if field == Field::ParentNode { field.normalize(text)? } else { take(text) };
         require(field, vec![value]);
     }
     for (field, flag) in boolean_fields(&mut filter) {

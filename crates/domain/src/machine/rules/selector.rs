@@ -72,13 +72,18 @@ impl State {
     }
 }
 
-/// A key that contains the dots takes precedence over nested objects.
 fn find<'a>(map: &'a JsonMap, path: &str) -> Option<&'a Value> {
-    let nested = || {
-        let (first, rest) = path.split_once('.')?;
-        rest.split('.').try_fold(map.get(first)?, |value, key| value.get(key))
-    };
-    map.get(path).or_else(nested).filter(|it| !it.is_null())
+    follow(&|key| map.get(key), path)
+}
+
+/// A key may itself contain dots, as Kubernetes labels do. The longest key takes precedence.
+fn follow<'a>(get: &dyn Fn(&str) -> Option<&'a Value>, path: &str) -> Option<&'a Value> {
+    get(path).filter(|it| !it.is_null()).or_else(|| {
+        path.rmatch_indices('.').find_map(|(at, _)| {
+            let inner = get(&path[..at])?;
+            follow(&|key| inner.get(key), &path[at + 1..])
+        })
+    })
 }
 
 fn scalar(value: &Value) -> Option<Cow<'_, str>> {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::Invalid;
 use crate::model::ids::{ChassisId, NodeId};
-use crate::model::node::{MachineHealth, ProvisionState, Trait};
+use crate::model::node::{Fault, MachineHealth, ProvisionState, Trait};
 
 const EXTRA: &str = "extra.";
 
@@ -95,6 +95,10 @@ impl Field {
             Self::Health => {
                 use MachineHealth::{Critical, Ok, Warning};
                 one_of(&[Ok, Warning, Critical].map(MachineHealth::as_str))
+            }
+            Self::Fault => {
+                use Fault::{Clean, Power, RescueAbort, Service};
+                one_of(&[Power, Clean, RescueAbort, Service].map(Fault::as_str))
             }
             _ if self.is_boolean() => one_of(&["true", "false"]),
             _ => Ok(value.to_owned()),

@@ -224,6 +224,7 @@ mod tests {
             ("extra.unit>3", "at `>3`"),
             ("!extra.rack=r1", "at `=r1`"),
             ("state!=activ", "state `activ`"),
+            ("fault!=powerfailure", "must be power failure or"),
             ("trait!=gpu", "trait `gpu`"),
             ("retired=maybe", "must be true or false"),
             ("owner=a,owner=b", "owner in (A,B)"),
