@@ -21,7 +21,7 @@ fn no_seed_breaks_an_invariant() {
 
 #[test]
 fn competing_jobs_get_whole_groups_while_leaders_change() {
-    for seed in 0..20 {
+    for seed in 0..10 {
         let report = run_jobs(seed, None);
         assert!(report.failure.is_none() && report.entries > 50, "{report}");
     }

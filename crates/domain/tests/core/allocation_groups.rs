@@ -8,6 +8,7 @@ use bessemer_domain::model::allocation::{AllocationSpec, GroupRequest, Shortage}
 use bessemer_domain::model::ids::{AllocationId, ConductorId, NodeId, NodeName};
 use bessemer_domain::model::node::{FieldChange, MachineHealth, NodeSpec};
 use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::rollout::RolloutVerb;
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::{Command, CommandBody, FeatureLevel, Rejection, Timestamp};
 use proptest::prelude::*;
@@ -15,6 +16,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use crate::world::{World, deployment};
+use crate::{rollouts, shared_bmc};
 
 const DAY: Duration = Duration::from_hours(24);
 
@@ -28,7 +30,7 @@ fn fleet(racks: &str) -> World {
     for (number, rack) in racks.chars().enumerate() {
         let extra = json!({
             "rack": rack, "place": { "room": if rack < 'c' { 1.0 } else { 2.0 } },
-            "example.org/tags": [rack, true],
+            "example.org/tags": [rack, true], "labels": { "k8s.io/zone": rack },
         });
         let spec = Box::new(NodeSpec {
             driver: "fake".to_owned(),
@@ -136,6 +138,7 @@ fn allocate_places_a_group_or_names_the_condition() {
         ("aabb", 2, "candidate:3;candidate:3", "candidate_nodes leaves 1"),
         ("abc", 2, "class:;select:extra.rack!=b", "ac"),
         ("abc", 2, "select:trait!=CUSTOM_GPU,extra.missing!=1,!extra.missing,extra.place", "bc"),
+        ("abc", 1, "select:extra.labels.k8s.io/zone=b", "b"),
         ("abc", 1, "select:extra.place.room=2", "c"),
         ("abc", 2, "select:extra.example.org/tags in (b,c)", "bc"),
         ("abc", 2, "select:extra.rack notin (a,b)", "selector leaves 1"),
@@ -243,6 +246,37 @@ fn expiry_spares_a_node_that_is_held_after_a_restore() {
     allocate(&mut world, 1, "ttl:1");
     world.state.restore(Uuid::nil().into(), now(&world), "test");
     assert_eq!(expire(&mut world), 1);
+}
+
+#[test]
+fn expiry_waits_for_a_rollout_that_has_yet_to_deploy_the_node() {
+    let mut world = fleet("aa");
+    allocate(&mut world, 2, "ttl:1");
+    rollouts::create(&mut world, 1, &rollouts::spec(1, 1, 0), &[node(0), node(1)]).unwrap();
+    assert_eq!(expire(&mut world), 2);
+    rollouts::steer(&mut world, RolloutVerb::Abort).unwrap();
+    assert_eq!(expire(&mut world), 1);
+}
+
+#[test]
+fn expiry_keeps_the_holders_config_drive_from_the_next() {
+    let mut world = fleet("a");
+    allocate(&mut world, 1, "ttl:1");
+    for key in ["configdrive", "root_device"] {
+        world.update(FieldChange::InstanceInfoKey(key.into(), Some(json!({})))).unwrap();
+    }
+    assert_eq!(expire(&mut world), 0);
+    assert_eq!(json!(world.node().spec.instance_info), json!({ "root_device": {} }));
+}
+
+#[test]
+fn two_nodes_of_one_machine_count_once() {
+    let mut world = fleet("");
+    for number in [1, 2] {
+        shared_bmc::create(&mut world, number, "redfish address=bmc");
+        world.expect(CommandBody::MakeAvailable { node: world.subject });
+    }
+    assert_eq!(allocate(&mut world, 2, "class:;select:driver=redfish"), "duplicate leaves 1");
 }
 
 #[test]

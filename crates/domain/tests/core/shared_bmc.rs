@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::world::World;
 
 /// Creates a node from `DRIVER KEY=VALUE...`, and makes it the subject.
-fn create(world: &mut World, number: u128, settings: &str) {
+pub(crate) fn create(world: &mut World, number: u128, settings: &str) {
     let (driver, pairs) = settings.split_once(' ').unwrap();
     let pairs = pairs.split(' ').map(|pair| pair.split_once('=').unwrap());
     let driver_info = pairs.map(|(key, value)| (format!("{driver}_{key}"), value.into())).collect();

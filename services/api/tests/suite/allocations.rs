@@ -151,6 +151,7 @@ async fn an_allocation_gets_what_it_asks_for_and_gives_it_back() {
     assert_eq!(node_of(&named), id("plain").await);
 
     let delete = |allocation: &str| v1::DeleteAllocationRequest {
+        group: String::new(),
         command_id: command_id(),
         allocation: allocation.into(),
     };

@@ -69,7 +69,7 @@ pub(super) fn make_available(node: &Node) -> Decision {
 
 /// The keys of `instance_info` that stay through a change of owner. Without them, a deployment
 /// could silently use another disk or boot mode.
-const MACHINE_KEYS: [&str; 2] = ["capabilities", "root_device"];
+pub(super) const MACHINE_KEYS: [&str; 2] = ["capabilities", "root_device"];
 
 pub(super) fn update(
     state: &State,

@@ -71,11 +71,13 @@ impl State {
         due.into_iter().take_while(|(_, it)| it.at <= last).map(|(id, _)| *id).collect()
     }
 
-    /// The node of an overdue allocation, unless it is busy or may hold a system. After a restore,
-    /// the record of a held node may lack a deployment.
+    /// The node of an overdue allocation, unless it is busy, waits in a rollout, or may hold a
+    /// system. After a restore, the record of a held node may lack a deployment.
     pub(crate) fn node_to_free(&self, id: AllocationId, now: Timestamp) -> Option<&Node> {
         let node = self.node(self.allocation(id)?.outcome.node()?)?;
-        let is_unused = is_idle(node.provision.state) && !self.is_held(node.id);
+        let is_unused = is_idle(node.provision.state)
+            && !self.is_held(node.id)
+            && !self.rollouts().any(|rollout| rollout.is_pending(node.id));
         (self.expiry(id)?.at <= now && is_unused).then_some(node)
     }
 

@@ -210,9 +210,29 @@ pub(super) fn parse(
     let mut terms = reset_terms(&order.reset, matches!(action, Action::Rebuild(_)))?;
     terms.expected = (!order.expected_facts.is_empty()).then(|| order.expected_facts.join(","));
     let field = if order.allocation.is_empty() { "unallocated" } else { "allocation" };
+    let member = group_member(requester, state, &order.allocation, &action);
+    let reference = member.map_or(order.allocation, |id| id.to_string());
     terms.allocation =
-        allocation_condition(requester, state, (field, &order.allocation), order.unallocated)?;
+        allocation_condition(requester, state, (field, &reference), order.unallocated)?;
     Ok((action, terms))
+}
+
+/// If `reference` names a group and no allocation: the group's allocation of the order's node, or
+/// else another of the group, for which the order is then refused.
+fn group_member(
+    requester: &Requester,
+    state: &State,
+    reference: &str,
+    action: &Action,
+) -> Option<AllocationId> {
+    let own = Target::find(requester, state, &action.header().node).ok()?.node.allocation;
+    // An unnamed group has the id of its first allocation.
+    let named = reference.parse::<AllocationId>().is_err()
+        && allocation::find(requester.who.project(), state, reference).is_ok();
+    if reference.is_empty() || named {
+        return None;
+    }
+    state.allocation_group(reference).iter().map(|it| it.id).min_by_key(|id| Some(*id) != own)
 }
 
 fn staged(request: v1::StageImageRequest) -> v1::DeployNodeRequest {

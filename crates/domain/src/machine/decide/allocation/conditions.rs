@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use crate::machine::State;
 use crate::machine::decide::guards::known;
-use crate::model::Rejection;
 use crate::model::allocation::{AllocationSpec, Placement, Shortage};
 use crate::model::ids::NodeId;
 use crate::model::node::{MachineHealth, Node, ProvisionState, Trait};
 use crate::model::selector::{NodeKey, Requirement};
 use crate::model::site::settings::EXCLUDE_CRITICAL;
+use crate::model::{FeatureLevel, Rejection};
 
 pub(super) enum Condition<'a> {
     Owner,
@@ -25,6 +25,7 @@ pub(super) enum Condition<'a> {
     NoMaintenance,
     NoHold,
     Cleaned,
+    NoDuplicate,
     Healthy,
 }
 
@@ -64,6 +65,9 @@ impl<'a> Search<'a> {
             Condition::NoHold,
             Condition::Cleaned,
         ];
+        if state.feature_level >= FeatureLevel::ALLOCATES_GROUPS {
+            current.push(Condition::NoDuplicate);
+        }
         if state.site.override_of(EXCLUDE_CRITICAL) == Some(true) {
             current.push(Condition::Healthy);
         }
@@ -145,6 +149,7 @@ impl<'a> Search<'a> {
             Condition::NoMaintenance => node.maintenance.is_none(),
             Condition::NoHold => !state.is_held(node.id),
             Condition::Cleaned => !state.is_uncleaned_for(node, &spec.owner),
+            Condition::NoDuplicate => state.duplicate(node.id).is_none(),
             Condition::Healthy => node.machine.health != Some(MachineHealth::Critical),
         }
     }
@@ -171,6 +176,7 @@ impl<'a> Search<'a> {
                 ("restore_hold", "not be held since a restore (`bessemer cluster holds`)".into())
             }
             Condition::Cleaned => ("cleaned", "be cleaned since its last tenant".into()),
+            Condition::NoDuplicate => ("duplicate", "not be a duplicate of another".into()),
             Condition::Healthy => {
                 ("health", format!("not report critical health (`{EXCLUDE_CRITICAL}`)"))
             }

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use super::{existing, released};
 use crate::machine::decide::decision::Decision;
+use crate::machine::decide::node::MACHINE_KEYS;
 use crate::machine::{Event, SealedEvent, State, Subject};
 use crate::model::allocation::Expiry;
 use crate::model::ids::AllocationId;
+use crate::model::node::{Node, NodeSpec};
 use crate::model::{Invalid, Timestamp};
 
 /// Renews all allocations or none. One whose node is deployed needs no renewal, and is skipped.
@@ -44,9 +46,19 @@ pub(crate) fn expire(
         if let Some(node) = state.node_to_free(*id, now) {
             events.push((Subject::Allocation(*id), Event::AllocationExpired {}));
             events.extend(released(node));
+            events.extend(without_request(node).map(|event| (Subject::Node(node.id), event)));
         }
     }
     events
+}
+
+/// Removes what the holder has prepared for a deployment, which would otherwise become part of the
+/// next holder's.
+fn without_request(node: &Node) -> Option<Event> {
+    let mut spec = NodeSpec::clone(&node.spec);
+    spec.instance_info.retain(|key, _| MACHINE_KEYS.contains(&key.as_str()));
+    spec.instance_name.clear();
+    (spec != *node.spec).then(|| Event::NodeUpdated { name: node.name.clone(), spec: spec.into() })
 }
 
 /// Cancels the expiry for each node that `events` have given a deployment, by whichever order.
