@@ -529,3 +529,38 @@ async fn network_form_sets_the_interface_and_a_port() {
     assert!(running.page("/nodes/m1").await.1.contains("not moved yet"));
     running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retry_is_offered_after_a_failure_and_not_after_an_abort() {
+    use bessemer_domain::CommandBody;
+    use bessemer_domain::machine::ProvisionVerb::{Abort, Clean, Inspect, Manage};
+    use bessemer_domain::model::node::{Step, StepReport};
+
+    let clean = Clean(vec![Step::EraseDevices]);
+    for (order, is_aborted, button) in [
+        (Inspect, false, Some("Retry inspect")),
+        (Inspect, true, None),
+        (clean.clone(), false, Some("Manage")),
+        (clean, true, None),
+    ] {
+        let home = tempfile::tempdir().unwrap();
+        let running = Running::with_conductor(home.path()).await;
+        let node = crate::member::id_of(&running.create("m1").await);
+        running.make_available("m1").await;
+        for verb in [Manage, order].into_iter().chain(is_aborted.then_some(Abort)) {
+            running
+                .command(CommandBody::Provision { node, expected_version: None, verb })
+                .await
+                .unwrap();
+        }
+        if !is_aborted {
+            let failure = StepReport::Failed { reason: "HARDWARE".into(), message: "no".into() };
+            running.report("m1", failure).await;
+        }
+        let page = running.page("/").await.1;
+        assert!(page.contains("Failures by cause"));
+        let offered = page.split_once(" (1)…").and_then(|(before, _)| before.rsplit('>').next());
+        assert_eq!(offered, button);
+        running.stop().await;
+    }
+}

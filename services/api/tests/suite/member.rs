@@ -200,7 +200,7 @@ impl Running {
         self.report(node, StepReport::Completed(Box::new(result))).await;
     }
 
-    async fn report(&self, node: &str, report: StepReport) {
+    pub(crate) async fn report(&self, node: &str, report: StepReport) {
         let node = self.get(node).await;
         let status = node.status.as_ref().unwrap();
         let plan = status.plan.as_ref().unwrap();

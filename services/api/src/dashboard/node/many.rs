@@ -152,7 +152,9 @@ async fn page(
                     input type="hidden" name="include_allocated" value=(values.include_allocated);
                     input type="hidden" name="retry" value=(values.retry);
                     (preview)
-                    (fields)
+                    @if values.retry && action == Action::Provision(Verb::Rebuild) {
+                        p.note { "Each node repeats the deployment that has failed on it." }
+                    } @else { (fields) }
                     div.actions {
                         button.primary.danger[action.consequence().is_some()] { (title) }
                         (preview::button(action))
@@ -178,11 +180,12 @@ pub(in crate::dashboard) async fn act(
         return Ok(page(&dashboard, &who, action, &nodes, &fields, html! {}).await.into_response());
     }
     let state = dashboard.api.ledger.state();
+    let continues = fields.retry && action == Action::Provision(Verb::Manage);
+    let uncleaned = nodes.iter().filter(|node| continues && retry::provides(&state, node));
+    let uncleaned: Vec<_> = uncleaned.map(|node| node.id.to_string()).collect();
     // A node may have recovered since the form was shown.
     let is_due = |node: &Node| !fields.retry || retry::action(&state, node) == Some(action);
     let nodes: Vec<_> = nodes.into_iter().filter(is_due).collect();
-    let uncleaned = nodes.iter().filter(|node| fields.retry && retry::provides(&state, node));
-    let uncleaned: Vec<_> = uncleaned.map(|node| node.id.to_string()).collect();
     let form_id = fields.command_id.parse().unwrap_or_else(|_| Uuid::new_v4());
     let (count, api, who) = (nodes.len(), &dashboard.api, &who);
     let needs_unallocated = action.disturbs_allocation()

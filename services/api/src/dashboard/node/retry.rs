@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bessemer_domain::State;
 use bessemer_domain::model::node::{Node, PowerTarget, ProvisionState, Verb};
-use bessemer_domain::model::operation::{Ending, OperationKind};
+use bessemer_domain::model::operation::{Ending, Operation, OperationKind};
 use maud::{Markup, html};
 
 use super::many::NODES_MAX;
@@ -12,9 +12,14 @@ use super::verb::Action;
 
 /// `None` if the node has not failed, or if only its operator knows the order's arguments.
 pub(super) fn action(state: &State, node: &Node) -> Option<Action> {
+    if !node.has_failed() {
+        return None;
+    }
     let verb = match node.provision.state {
-        _ if !node.has_failed() => return None,
-        ProvisionState::Enroll | ProvisionState::CleanFailed => Verb::Manage,
+        ProvisionState::Manageable if provides(state, node) => Verb::Provide,
+        ProvisionState::Enroll => Verb::Manage,
+        _ if failed_order(state, node).is_none() => return power_action(state, node),
+        ProvisionState::CleanFailed => Verb::Manage,
         ProvisionState::InspectFailed => Verb::Inspect,
         // Without an image, this repeats each node's own deployment.
         ProvisionState::DeployFailed => Verb::Rebuild,
@@ -26,9 +31,24 @@ pub(super) fn action(state: &State, node: &Node) -> Option<Action> {
     Some(Action::Provision(verb))
 }
 
+/// An abort was somebody's decision. After a restore, the machine may have been repaired and
+/// deployed since the failure that the backup has.
+fn is_repeatable(state: &State, operation: &Operation) -> bool {
+    operation.end.as_ref().is_some_and(|end| end.result.state == Ending::Failed)
+        && state.restored().is_none_or(|restored| operation.revision > restored.from_revision)
+        && !state.is_held(operation.node)
+}
+
+/// The node's last order that did work on the machine, if it can be repeated.
+fn failed_order<'a>(state: &'a State, node: &Node) -> Option<&'a OperationKind> {
+    let steers = [Verb::Manage, Verb::Unhold].map(OperationKind::Provision);
+    let works = |kind: &OperationKind| kind.is_provisioning() && !steers.contains(kind);
+    let last = state.operations().of(node.id).rfind(|it| works(&it.order.kind))?;
+    is_repeatable(state, last).then_some(&last.order.kind)
+}
+
 fn power_action(state: &State, node: &Node) -> Option<Action> {
-    let last = state.operations().of(node.id).next_back()?;
-    last.end.as_ref().filter(|end| end.result.state == Ending::Failed)?;
+    let last = state.operations().of(node.id).next_back().filter(|it| is_repeatable(state, it))?;
     let OperationKind::Power { target, boot_device: None } = last.order.kind else { return None };
     match target {
         PowerTarget::On => Some(Action::PowerOn),
@@ -42,9 +62,13 @@ fn power_action(state: &State, node: &Node) -> Option<Action> {
 /// Whether the retry goes on with `provide` after `manage`. A manual cleaning does not: its node
 /// was not meant to be erased and offered.
 pub(super) fn provides(state: &State, node: &Node) -> bool {
-    let last = state.operations().of(node.id).rfind(|it| it.order.kind.is_provisioning());
-    node.provision.state == ProvisionState::CleanFailed
-        && last.is_some_and(|it| it.order.kind != OperationKind::Provision(Verb::Clean))
+    use OperationKind::{ProvideAndDeploy, Provision};
+    [ProvisionState::CleanFailed, ProvisionState::Manageable].contains(&node.provision.state)
+        && node.spec.retired.is_none()
+        && matches!(
+            failed_order(state, node),
+            Some(Provision(Verb::Provide | Verb::Undeploy) | ProvideAndDeploy)
+        )
 }
 
 /// A button for each action that the nodes need. It leads to the usual confirmation.
@@ -53,7 +77,7 @@ pub(in crate::dashboard) fn buttons(state: &State, nodes: &[&Node]) -> Markup {
     for node in nodes {
         let Some(action) = action(state, node) else { continue };
         let title = match node.provision.state {
-            ProvisionState::CleanFailed if provides(state, node) => "Retry cleaning".to_owned(),
+            _ if provides(state, node) => "Retry cleaning".to_owned(),
             ProvisionState::CleanFailed => action.title(),
             ProvisionState::DeployFailed => "Retry deployment".to_owned(),
             _ => format!("Retry {}", action.title().to_lowercase()),

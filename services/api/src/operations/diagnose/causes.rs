@@ -8,8 +8,18 @@ use super::examine::{examples, label};
 
 const CAUSE_CHARS_MAX: usize = 400;
 
-/// A shorter end of an error, such as "timed out", needs the part before it.
-const HEADLINE_BYTES_MIN: usize = 40;
+/// The starts of the parts of an error that only say where it happened.
+const CONTEXTS: [&str; 9] = [
+    "BMC ",
+    "GET /",
+    "POST /",
+    "PATCH /",
+    "PUT /",
+    "DELETE /",
+    "error sending request",
+    "client error (",
+    "tcp connect error",
+];
 
 /// A finding's message and advice for each cause, the most frequent first.
 pub(super) fn by_cause(nodes: &[Node]) -> Vec<(String, String)> {
@@ -52,40 +62,33 @@ fn problem(status: &NodeStatus) -> Option<(String, &str)> {
 
 /// The part of an error that tells it from others with the same reason.
 fn cause_in(error: &str) -> &str {
+    // A later failure, such as that of the power-off, is not the cause.
+    let error = error.split("; then: ").next().unwrap_or(error);
     let after = |mark| error.split_once(mark).map(|it| it.1);
     let cause = after("likely cause: ").or_else(|| after("; last: ")).unwrap_or(error);
     cause.split(". Seen: ").next().unwrap_or(cause)
 }
 
-/// The innermost cause of an error, without the context before it and the advice after it.
+/// An error from its cause on. Only known contexts are dropped, because BMCs and plug-ins word
+/// their messages in any way.
 pub(crate) fn headline(error: &str) -> String {
-    let cause = cause_in(error);
-    let mut depth = 0_usize;
-    let mut starts = vec![0];
-    let mut end = cause.len();
-    for (at, character) in cause.char_indices() {
-        let is_separator = depth == 0 && cause[at..].chars().nth(1) == Some(' ');
-        match character {
-            '(' => depth += 1,
-            ')' => depth = depth.saturating_sub(1),
-            ':' if is_separator => starts.push(at + 2),
-            ';' if is_separator => {
-                end = at;
-                break;
-            }
-            _ => {}
-        }
+    let mut cause = cause_in(error);
+    while let Some((context, rest)) = cause.split_once(": ")
+        && CONTEXTS.iter().any(|start| context.starts_with(start))
+    {
+        cause = rest;
     }
-    let start = starts.into_iter().rfind(|start| start + HEADLINE_BYTES_MIN <= end);
-    shortened(&cause[start.unwrap_or_default()..end])
+    shortened(cause)
 }
 
-/// A cause without what differs between nodes: addresses, ids, sizes and times. An HTTP status stays.
+/// A cause without what differs between nodes: addresses, ids, sizes and times. An HTTP status
+/// stays, and so does an image's URL.
 pub(crate) fn pattern(cause: &str, label: &str) -> String {
     let is_common = |word: &&str| {
+        let is_source = word.starts_with('`') && word.contains("://");
         let word = word.trim_matches(|it: char| !it.is_alphanumeric());
         let is_status = word.parse().is_ok_and(|status: u16| (400..600).contains(&status));
-        word != label && (is_status || !word.contains(|it: char| it.is_ascii_digit()))
+        word != label && (is_status || is_source || !word.contains(|it: char| it.is_ascii_digit()))
     };
     cause.split_whitespace().filter(is_common).collect::<Vec<_>>().join(" ")
 }
@@ -128,14 +131,14 @@ mod tests {
         for (error, expected) in [
             (
                 "verify failed: gave up; last: GET /a: tcp connect error: Connection refused (os error 111)",
-                "tcp connect error: Connection refused (os error 111)",
+                "Connection refused (os error 111)",
             ),
             (
-                "deploy failed: s3://a/b: the server returned 403 Forbidden (Denied: no; never); ask",
-                "the server returned 403 Forbidden (Denied: no; never)",
+                "BMC http://a: POST /b: 400 Bad Request: It failed; get a license",
+                "400 Bad Request: It failed; get a license",
             ),
             ("no agent; likely cause: no DHCP. Seen: powered on", "no DHCP"),
-            ("é: ", "é: "),
+            ("no disk of: sda; then: gave up; last: busy", "no disk of: sda"),
         ] {
             assert_eq!(headline(error), expected);
         }
