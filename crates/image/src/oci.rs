@@ -276,7 +276,8 @@ impl Descriptor {
 }
 
 /// An architecture as the specification wants it named; nodes, and some indices, have Linux's names.
-fn go_name(architecture: &str) -> &str {
+#[must_use]
+pub fn go_name(architecture: &str) -> &str {
     match architecture {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

@@ -77,7 +77,9 @@ fn is_login(text: &str) -> bool {
     // Google's registries take a JSON key as the password.
     let is_one_line = user == "_json_key" || !password.contains(['\n', '\r']);
     let is_yaml = user == "auths" || password.starts_with(' ');
-    is_name && is_one_line && !is_yaml && !password.contains("\"auth")
+    let is_url = ["http", "https", "oci", "docker"].contains(&user) && password.starts_with("//");
+    let has_file = ["\"auth\"", "\"auths\""].iter().any(|key| password.contains(key));
+    is_name && is_one_line && !(is_yaml || is_url || has_file)
 }
 
 impl AuthFile {
@@ -118,7 +120,8 @@ impl AuthFile {
                 Some(url) => canonical(url.split('/').next()?),
                 None => canonical(key),
             };
-            let rank = (scope.len(), repository.starts_with(key), url.is_none());
+            let rank =
+                (scope.len(), repository.starts_with(key), url.is_none(), !key.ends_with('/'));
             wanted.starts_with(&scope).then_some((rank, key, login))
         });
         let (_, key, login) = matching.max_by_key(|it| it.0)?;
@@ -132,7 +135,8 @@ fn login_of(entry: &Value) -> Option<String> {
         return Some(format!("{TOKEN_USER}:{token}"));
     }
     match field("auth") {
-        Some(auth) => decoded(auth).filter(|it| it.contains(':') && !it.starts_with('{')),
+        Some(auth) => decoded(auth)
+            .filter(|it| it.split_once(':').is_some_and(|(user, _)| !user.contains('"'))),
         None => Some(format!("{}:{}", field("username")?, field("password")?)),
     }
 }
@@ -181,9 +185,10 @@ mod tests {
         ] {
             assert_eq!(login(&secret, "r.example/os").as_deref(), Some("me:word"), "{secret}");
         }
+        let google = "_json_key:{\n\"auth_uri\": \"\"}";
         let token = json!({ "auths": { "r": { "auth": "MDo=", "identitytoken": "t" } } });
         assert_eq!(login(&token, "r/os").unwrap(), "<token>:t");
-        assert_eq!(login(&json!("_json_key:{\n}"), "r/os").unwrap(), "_json_key:{\n}");
+        assert_eq!(login(&json!(google), "r/os").unwrap(), google);
     }
 
     #[test]
@@ -196,6 +201,7 @@ mod tests {
             "http://r:5000/v1/",
             "https://index.docker.io/v1/",
             "docker.io/library",
+            "r/",
         ];
         let mut file = json!({ "auths": { "r/public": {} } });
         for key in keys {
@@ -221,6 +227,7 @@ mod tests {
     fn other_values_are_refused_without_being_quoted() {
         for (text, expected) in [
             ("SECRET", "neither"),
+            ("https://me:SECRET@other.example", "neither"),
             ("auths:\n  r:\n    auth: SECRET", "neither"),
             ("auths: {r: {auth: SECRET}}", "neither"),
             ("a:SECRET\nb:SECRET", "neither"),

@@ -76,7 +76,10 @@ fn examine(secret: &Value, repository: &str, is_hidden: bool) -> Option<(Option<
             None if is_hidden => (None, format!("has no login for {repository}")),
             None => (
                 None,
-                format!("has no login for {repository}, only for {}", file.keys().join(", ")),
+                format!(
+                    "has no entry for {repository}, or an empty one; it has logins for {}",
+                    file.keys().join(", ")
+                ),
             ),
         },
     })
@@ -138,7 +141,7 @@ mod tests {
         let bare = json!("me:word");
         for (secret, source, is_hidden, is_sent, note) in [
             (&file, "oci://Own:5000/os/debian:12", true, true, "its login for own:5000"),
-            (&file, "oci://other/os@sha256:1", false, false, "other/os, only for own:5000"),
+            (&file, "oci://other/os@sha256:1", false, false, "it has logins for own:5000"),
             (&file, "oci://other/os", true, false, "no login for other/os"),
             (&bare, "oci://other/os", false, true, "gave the login"),
             (&bare, "oci://other/os", true, false, "must be an auth file"),

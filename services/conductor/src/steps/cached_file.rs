@@ -28,12 +28,22 @@ pub(super) async fn open(
         source_access::of_project(state.site(), project)
     });
     let file = boot_media::prepare(&*context.images, job.trace, url, checksum, access).await?;
+    read(context, job, &file, url).await
+}
+
+/// The size and content of a file that a cache has prepared from `url`.
+pub(super) async fn read(
+    context: &Context,
+    job: &Job,
+    file: &bessemer_proto::v1::Image,
+    url: &str,
+) -> Result<(u64, Response), Trouble> {
     let client = images::http::client(&context.settings.transport)
         .map_err(|error| Trouble::Passing(chain(&error)))?;
     let mut last = "no image cache serves it".to_owned();
-    for cached in context.images.urls_for(job.plan, &file) {
+    for cached in context.images.urls_for(job.plan, file) {
         match async { client.get(format!("{cached}/raw")).send().await?.error_for_status() }.await {
-            Ok(response) => return Ok((boot_media::size_of(&file), response)),
+            Ok(response) => return Ok((boot_media::size_of(file), response)),
             Err(error) => last = chain(&error),
         }
     }

@@ -4,20 +4,22 @@ use bessemer_domain::Reason;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{Deployment, StepResult};
 use bessemer_domain::queries::readiness::image::architecture;
+use bessemer_image::oci::{MAX_DOCUMENT_BYTES, go_name};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{
-    BootcInstallTask, ContainerBlob, GetContainerManifestRequest, PinContainerRequest,
-    PrepareImageRequest, Progress,
+    BootcInstallTask, ContainerBlob, GetContainerManifestRequest, Image, ImageSpec,
+    PinContainerRequest, PrepareImageRequest, Progress,
 };
+use bessemer_runtime::chain;
 use bessemer_wire::container::{
     options_to_proto, pinned_from_proto, pinned_to_proto, report_from_proto,
 };
 
 use super::context::{Context, deployment_of, node_of};
 use super::image_request::{image_of, pull_secret, source_access};
-use super::job::{Failure, Job};
-use super::{agent_task, boot_agent, survey};
+use super::job::{Failure, Job, Trouble};
+use super::{agent_task, boot_agent, cached_file, survey};
 
 /// Looks up which container the deployment's tag means. A conductor that takes over before that was recorded looks anew.
 pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Failure> {
@@ -44,7 +46,7 @@ pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Fail
             architecture: architecture.to_owned(),
             access: request.access.clone(),
         };
-        job.persist(async || context.images.container_manifest(&request).await).await
+        Box::pin(check_image(context, job, &request)).await
     };
     let known = architecture(&node, node.inventory.as_deref());
     if !known.is_empty() {
@@ -53,6 +55,35 @@ pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Fail
         resolve("aarch64").await.map_err(|_| failure)?;
     }
     Ok(StepResult::Pinned(container))
+}
+
+/// Checks that the container has an image for the request's architecture. Without an index, only
+/// the image's configuration names that.
+async fn check_image(
+    context: &Context,
+    job: &Job,
+    request: &GetContainerManifestRequest,
+) -> Result<(), Failure> {
+    let container = job.persist(async || context.images.container_manifest(request).await).await?;
+    let Some(blob) = container.blobs.into_iter().next() else { return Ok(()) };
+    let file = cache_blob(context, job, request, blob).await?;
+    let read = || async {
+        let (size, response) = cached_file::read(context, job, &file, &request.source).await?;
+        if size > MAX_DOCUMENT_BYTES as u64 {
+            return Ok(Default::default());
+        }
+        response.bytes().await.map_err(|error| Trouble::Passing(chain(&error)))
+    };
+    let configuration: serde_json::Value =
+        serde_json::from_slice(&job.persist(read).await?).unwrap_or_default();
+    let wanted = &request.architecture;
+    match configuration["architecture"].as_str().filter(|it| !it.is_empty()) {
+        Some(own) if go_name(own) != go_name(wanted) => Err(Failure::new(
+            Reason::ImageSourceRefused,
+            format!("the container is for {own:.20}, and the node is {wanted}"),
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Has the image caches fetch the container's blobs, and the agent install it from there.
@@ -131,16 +162,7 @@ async fn cache_blobs(
             Progress { step: job.step.to_string(), message, ..Progress::default() },
         );
         let digest = blob.checksum.clone();
-        let prepare = PrepareImageRequest {
-            name: format!("blob-{}", digest.get(..12).unwrap_or_default()),
-            image: Some(blob),
-            pull_secret: request.pull_secret.clone(),
-            access: request.access.clone(),
-            ..PrepareImageRequest::default()
-        };
-        let file = job
-            .persist(async || context.images.prepare(job.trace, &prepare, &|_| {}).await)
-            .await?;
+        let file = cache_blob(context, job, request, blob).await?;
         let urls = context.images.urls_for(deployment, &file);
         blobs.push(ContainerBlob {
             digest,
@@ -149,6 +171,22 @@ async fn cache_blobs(
         });
     }
     Ok((container.manifest, blobs))
+}
+
+async fn cache_blob(
+    context: &Context,
+    job: &Job,
+    request: &GetContainerManifestRequest,
+    blob: ImageSpec,
+) -> Result<Image, Failure> {
+    let prepare = PrepareImageRequest {
+        name: format!("blob-{}", blob.checksum.get(..12).unwrap_or_default()),
+        image: Some(blob),
+        pull_secret: request.pull_secret.clone(),
+        access: request.access.clone(),
+        ..PrepareImageRequest::default()
+    };
+    job.persist(async || context.images.prepare(job.trace, &prepare, &|_| {}).await).await
 }
 
 /// The source without scheme and digest; empty if it has a digest and no tag.

@@ -1,12 +1,12 @@
 //! The request for a node's image, with the node's registry login.
 
 use bessemer_domain::model::node::{DeploymentSpec, ImageSpec, Node};
+use bessemer_domain::queries::readiness::image::architecture;
 use bessemer_domain::{FeatureLevel, Reason};
 use bessemer_proto::v1::{PrepareImageRequest, SourceAccess};
 use bessemer_secrets::{explain_login, registry_login};
 use bessemer_wire::deployment::image_spec_to_proto;
 use bessemer_wire::source_access;
-use serde_json::Value;
 
 use super::context::{Context, node_of};
 use super::job::{Failure, Job};
@@ -46,7 +46,6 @@ pub(super) fn prepare_request(
     node: &Node,
     image: &ImageSpec,
 ) -> Result<PrepareImageRequest, Failure> {
-    let architecture = node.spec.properties.get("cpu_arch").and_then(Value::as_str);
     let resolved = node.deployment.as_ref().and_then(|it| it.image.as_ref());
     Ok(PrepareImageRequest {
         raw_hash_value: resolved.map(|it| it.raw_hash_value.clone()).unwrap_or_default(),
@@ -54,7 +53,7 @@ pub(super) fn prepare_request(
         digest_optional: context.cluster.replica.state().feature_level()
             >= FeatureLevel::HOLDS_SITE,
         image: Some(image_spec_to_proto(image)),
-        architecture: architecture.unwrap_or_default().to_owned(),
+        architecture: architecture(node, node.inventory.as_deref()).to_owned(),
         pull_secret: pull_secret(context, node, image)?,
         access: source_access(context, node),
         ..PrepareImageRequest::default()

@@ -247,8 +247,9 @@ impl Download {
         if let Some(pause) = retry_after(&response) {
             if pause > RETRY_AFTER_MAX {
                 let (status, seconds) = (response.status(), pause.as_secs());
+                let server = refusal::sender(&response);
                 let message = format!(
-                    "the server returned {status} and asks to retry after {seconds} s; wait, or log in for a higher rate limit"
+                    "{server} returned {status} and asks to retry after {seconds} s; wait, or log in for a higher rate limit"
                 );
                 return Err(Attempt::Final(PrepareError::SourceRefused {
                     source_url: self.url.to_string(),

@@ -32,15 +32,19 @@ pub(super) async fn read_start(
     Ok(body)
 }
 
+pub(super) fn sender(response: &Response) -> &'static str {
+    response.extensions().get::<FromTokenServer>().map_or("the server", |_| "its token server")
+}
+
 pub(super) async fn explain(origins: &Origins, url: &Url, response: Response) -> FetchError {
     let status = response.status();
     let is_token_server = response.extensions().get::<FromTokenServer>().is_some();
+    let server = sender(&response);
     let mut secrets = origins.secrets_sent(url);
     let query = response.url().query_pairs().map(|(_, value)| value.into_owned());
     secrets.extend(query.filter(|it| !is_token_server && it.len() > PLAIN_VALUE_BYTES_MAX));
     let body = origins.in_time(read_start(response, BODY_BYTES_MAX)).await.unwrap_or_default();
 
-    let server = if is_token_server { "its token server" } else { "the server" };
     let mut error = FetchError::of_status(server, status);
     let is_final = matches!(error, FetchError::Permanent(_));
     let (FetchError::Transient(message) | FetchError::Permanent(message)) = &mut error;

@@ -106,6 +106,7 @@ pub(super) async fn fetch(
 
 pub(super) fn refused(reference: &Reference, reason: impl fmt::Display) -> PrepareError {
     let Reference { host, repository, version } = reference;
-    let source_url = format!("oci://{host}/{repository} {version}");
+    let separator = if matches!(version, Version::Digest(_)) { '@' } else { ':' };
+    let source_url = format!("oci://{host}/{repository}{separator}{version}");
     PrepareError::SourceRefused { source_url, message: reason.to_string() }
 }

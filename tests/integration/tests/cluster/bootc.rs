@@ -271,6 +271,20 @@ async fn the_container_that_the_tag_meant_installs_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn container_of_another_architecture_fails_before_the_machine_is_touched() {
+    let harbour = Harbour::open().await;
+    harbour.put("latest", STAND_IN);
+    let (cluster, _) = harbour.cluster(harbour.environment()).await;
+    set_pull_secret(&cluster, NAME).await;
+    let set = cluster.bessemer(&[1], &["node", "set", NAME, "--property", "cpu_arch=s390x"]);
+    assert!(set.unwrap().status.success());
+    let error = failure(&cluster, NAME, harbour.deployment("latest")).await;
+    assert!(error.contains("and the node is s390x"), "{error}");
+    let deployment = cluster.node(NAME).await.unwrap().status.unwrap().deployment.unwrap();
+    assert_eq!(deployment.container, None, "the first step has not completed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn without_podman_it_says_so() {
     let harbour = Harbour::open().await;
     harbour.put("latest", STAND_IN);

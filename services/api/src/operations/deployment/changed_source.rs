@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::model::node::{Deployment, ImageChecksum, Node};
+use bessemer_domain::queries::readiness::image::architecture;
 use bessemer_proto::v1;
 use bessemer_secrets::registry_login;
 use bessemer_wire::deployment::image_spec_to_proto;
@@ -31,12 +32,11 @@ impl Api {
         if previous.image.is_none() && previous.container.is_none() {
             return None;
         }
-        let architecture = node.spec.properties.get("cpu_arch").and_then(|it| it.as_str());
         let request = v1::DescribeSourceRequest {
             image: Some(image_spec_to_proto(image)),
             pull_secret: registry_login(self.keys.as_ref(), node, &image.source)
                 .unwrap_or_default(),
-            architecture: architecture.unwrap_or_default().to_owned(),
+            architecture: architecture(node, node.inventory.as_deref()).to_owned(),
             deployed_image_id: previous.image.iter().map(|it| it.id.as_str()).collect(),
             deployed_container: previous.container.iter().map(|it| it.reference.as_str()).collect(),
             access: self.source_access(project),
