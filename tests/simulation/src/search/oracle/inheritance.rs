@@ -23,8 +23,8 @@ struct Parts {
 #[derive(Debug, Default)]
 pub(super) struct Inheritance {
     kept: BTreeMap<NodeId, Parts>,
-    /// The nodes whose lessee has changed while they had a deployment. The config drive of that
-    /// one must not reach the next lessee.
+    /// The nodes whose lessee has changed, or whose owner has left, while they had a deployment.
+    /// The config drive of that one must not reach the next tenant.
     handed_over: BTreeSet<NodeId>,
 }
 
@@ -67,7 +67,10 @@ impl Inheritance {
                 self.kept.remove(&old.id);
                 self.handed_over.remove(&old.id);
             }
-            Event::NodeUpdated { spec, .. } if spec.lessee != old.spec.lessee => {
+            Event::NodeUpdated { spec, .. }
+                if spec.lessee != old.spec.lessee
+                    || (spec.owner != old.spec.owner && !old.spec.owner.is_empty()) =>
+            {
                 self.handed_over.extend(old.deployment.as_ref().map(|_| old.id));
             }
             Event::StepStarted { .. }
