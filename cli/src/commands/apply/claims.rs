@@ -12,6 +12,7 @@ use super::Planned;
 use super::binding::{check_origin, is_in_reach, origin_in, origin_of_deployment, with_origin};
 use super::difference;
 use super::plan::{Applied, found};
+use super::work::creation;
 use crate::commands::node::fan_out::{Outcomes, Show, together};
 use crate::failure::Failure;
 use crate::files::manifests::metal3::RESOURCE_CLASS;
@@ -63,8 +64,14 @@ impl Applied<'_> {
         claim: &Claim,
         machines: &[Machine],
     ) -> Result<bool, Failure> {
-        let new = machines.iter().map(|it| Node { spec: Some(it.spec.clone()), ..Node::default() });
-        Ok(new.chain(self.hosts_for(claim).await?).any(|host| has_labels(&host, claim)))
+        let mut hosts = self.hosts_for(claim).await?;
+        // A manifest's labels replace those of its host.
+        hosts.retain(|host| {
+            manifest_of(host, machines)
+                .is_none_or(|it| !json(&it.spec)["extra"]["labels"].is_object())
+        });
+        hosts.extend(machines.iter().map(|it| Node { spec: creation(it).spec, ..Node::default() }));
+        Ok(hosts.iter().any(|host| is_in_reach(host, &claim.origin) && has_labels(host, claim)))
     }
 
     async fn hosts_for(&self, claim: &Claim) -> Result<Vec<Node>, Failure> {
@@ -106,8 +113,9 @@ impl Applied<'_> {
     ) -> Result<Machine, Failure> {
         let request = GetNodeRequest { node: host.id.clone(), ..GetNodeRequest::default() };
         let node = self.session.client.get_node(request).await?;
-        // The preprovisioning network of a BareMetalHost.
+        // The preprovisioning network of a BareMetalHost, from its manifest if that is given.
         let own = node.spec.as_ref().filter(|it| origin_in(it.extra.as_ref()).is_some());
+        let own = own.map(|stored| manifest_of(&node, machines).map_or(stored, |it| &it.spec));
         let network_data =
             own.and_then(|it| it.network_data.clone()).filter(|it| !it.fields.is_empty());
         let machine = Machine {
@@ -211,11 +219,12 @@ impl Applied<'_> {
 
 /// Whether the host is in use, according to its own manifest.
 fn usage(host: &Node, machines: &[Machine]) -> Usage {
-    let name = host.metadata.as_ref().map(|metadata| &metadata.name);
-    machines
-        .iter()
-        .find(|machine| Some(&machine.name) == name)
-        .map_or(Usage::Free, |machine| machine.usage)
+    manifest_of(host, machines).map_or(Usage::Free, |machine| machine.usage)
+}
+
+fn manifest_of<'a>(host: &Node, machines: &'a [Machine]) -> Option<&'a Machine> {
+    let name = &host.metadata.as_ref()?.name;
+    machines.iter().find(|machine| machine.name == *name)
 }
 
 /// Whether an allocation may have it.

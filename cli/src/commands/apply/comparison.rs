@@ -60,7 +60,13 @@ pub(super) async fn judge(
         status.system.as_ref().map(|it| &it.deployment_id).or_else(|| running.map(|it| &it.id));
     let wanted = machine.request(&metadata.name).filter(|_| machine.usage == Usage::Free);
     let Some((system, mut wanted)) = system.zip(wanted) else { return Ok(Verdict::None) };
-    if machine.describes(system) {
+    // The digest does not cover a network that the deployment inherits from its host.
+    let network = |spec: &DeploymentSpec| spec.config_drive.as_ref()?.network_data.clone();
+    let is_inherited = machine.deployment.as_ref().and_then(network) != network(&wanted);
+    let deployed = running.and_then(|it| it.spec.as_ref());
+    let has_other_network =
+        is_inherited && deployed.is_some_and(|it| network(it) != network(&wanted));
+    if machine.describes(system) && !has_other_network {
         return Ok(Verdict::Matches);
     }
     let mut request = CompareDeploymentRequest::default();
@@ -69,7 +75,7 @@ pub(super) async fn judge(
     let comparison = match Box::pin(client.compare_deployment(request)).await {
         Err(Error::Refused(it)) if is_unknown_call(&it) => {
             older_members::complete_deployment(client, &mut wanted).await?;
-            by_fields(&wanted, running.and_then(|it| it.spec.as_ref()))
+            by_fields(&wanted, deployed)
         }
         compared => compared?,
     };

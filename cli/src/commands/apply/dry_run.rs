@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use bessemer_client::Error;
-use bessemer_proto::v1::PreviewChangesRequest;
+use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::preview_changes_request::Change;
 use bessemer_proto::v1::preview_changes_request::change::Request;
 use bessemer_proto::v1::preview_changes_response::Outcome;
+use bessemer_proto::v1::{
+    DeploymentSpec, NodeOrder, PowerTarget, PreviewChangesRequest, SetNodePowerRequest,
+};
 use tonic::Code;
 
 use super::comparison::is_unknown_call;
@@ -20,6 +23,8 @@ use crate::output::escaped;
 /// The most changes that one request takes.
 const CHANGES_MAX: usize = 1000;
 
+const FULL_CHECK_NEEDS: &str = "needs an operator without a project, and members of version 0.3.0";
+
 /// The requests for one manifest.
 struct Trial {
     name: String,
@@ -30,12 +35,16 @@ struct Trial {
 }
 
 impl Applied<'_> {
-    /// Fails with every refusal that a run would meet.
-    pub(super) async fn check_plan(&self, wanted: &Wanted) -> Result<(), Failure> {
+    /// Fails with every refusal that a run would meet. Version 0.2.0 only warned if a node's next
+    /// step is an order that would be refused, so that case fails only if `is_strict`.
+    pub(super) async fn check_plan(&self, wanted: &Wanted, is_strict: bool) -> Result<(), Failure> {
         match self.try_all(Vec::new()).await {
             Err(Error::Refused(it))
                 if is_unknown_call(&it) || it.code == Code::PermissionDenied =>
             {
+                if is_strict {
+                    return Err(Failure::refused(format!("--strict {FULL_CHECK_NEEDS}")));
+                }
                 return self.check_partly(wanted).await;
             }
             result => drop(result?),
@@ -66,7 +75,13 @@ impl Applied<'_> {
             for warning in outcome.warnings.iter().filter(|_| !is_previewed) {
                 eprintln!("warning: {}", escaped(&format!("{name}: {warning}")));
             }
-            if !outcome.refusal.is_empty() {
+            if outcome.refusal.is_empty() {
+                continue;
+            }
+            if is_previewed && !is_strict {
+                let warning = format!("{name} cannot be deployed: {}", outcome.refusal);
+                eprintln!("warning: {} (--strict makes this an error)", escaped(&warning));
+            } else {
                 refusals.insert(name, outcome.refusal);
             }
         }
@@ -80,10 +95,7 @@ impl Applied<'_> {
     }
 
     async fn check_partly(&self, wanted: &Wanted) -> Result<(), Failure> {
-        eprintln!(
-            "note: changes to nodes were not checked; that needs an operator without a project, \
-             and members of version 0.3.0"
-        );
+        eprintln!("note: changes to nodes were not checked; that {FULL_CHECK_NEEDS}");
         for machine in &wanted.machines {
             self.validate(machine, &self.look(machine).await?.steps).await?;
         }
@@ -96,6 +108,20 @@ impl Applied<'_> {
             Step::Create => Some(Request::CreateNode(work::creation(machine))),
             Step::Set(it) => Some(Request::UpdateNode(work::update(machine, node.as_ref()?, it))),
             Step::AddPort(it) => Some(Request::CreatePort(work::new_port(&machine.name, it))),
+            Step::Power(is_on) => {
+                let target = if *is_on { PowerTarget::On } else { PowerTarget::Off };
+                let request = SetNodePowerRequest {
+                    node: machine.name.clone(),
+                    target: target.into(),
+                    ..Default::default()
+                };
+                Some(Request::Order(NodeOrder::new(Action::Power(request), &[])))
+            }
+            // An adoption writes no config drive.
+            Step::Adopt => Some(Request::Deployment(DeploymentSpec {
+                config_drive: None,
+                ..machine.deployment.clone()?
+            })),
             _ => None,
         });
         let order = (0..steps.len()).find_map(|at| work::first_order(machine, &steps[at..]));

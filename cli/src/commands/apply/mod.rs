@@ -40,6 +40,10 @@ pub(crate) struct Apply {
     /// Show the plan, and change nothing.
     #[arg(long)]
     dry_run: bool,
+    /// With --dry-run, also exit with code 2 if a node's next step is a deployment that would be
+    /// refused, or if the plan exceeds --max-nodes.
+    #[arg(long, requires = "dry_run")]
+    strict: bool,
     /// Do not prompt before disks are erased or overwritten. Without a terminal there is no prompt.
     #[arg(short, long)]
     yes: bool,
@@ -135,10 +139,15 @@ impl Apply {
         if self.dry_run {
             let previews = orders.iter().map(|it| session.client.preview_order(it.1.clone()));
             preview::append(session, previews).await?;
+            Box::pin(applied.check_plan(&wanted, self.strict)).await?;
             if count > self.max_nodes {
-                eprintln!("warning: a run needs --max-nodes {count}");
+                let message = format!("a run needs --max-nodes {count}");
+                if self.strict {
+                    return Err(Failure::refused(message));
+                }
+                eprintln!("warning: {message}");
             }
-            return Box::pin(applied.check_plan(&wanted)).await;
+            return Ok(());
         }
         // Programs are told of the nodes, also where nothing is to be done.
         if count == 0 && session.format.is_prose() {

@@ -170,7 +170,7 @@ impl Applied<'_> {
                 version: self.record_origin(machine, &node).await?,
                 deployment,
             };
-            match destructive_order(step, request.clone()) {
+            match destructive_order(machine, step, request.clone()) {
                 Some(order) => Box::pin(self.submit(order, facts)).await,
                 None => Box::pin(self.change(machine, node.clone(), step, request)).await,
             }
@@ -324,10 +324,14 @@ pub(super) fn first_order(machine: &Machine, steps: &[Step]) -> Option<NodeOrder
         deployment: machine.request(&machine.name),
         ..Default::default()
     };
-    destructive_order(steps.first()?, request)
+    destructive_order(machine, steps.first()?, request)
 }
 
-fn destructive_order(step: &Step, request: DeployNodeRequest) -> Option<NodeOrder> {
+fn destructive_order(
+    machine: &Machine,
+    step: &Step,
+    request: DeployNodeRequest,
+) -> Option<NodeOrder> {
     let action = match step {
         Step::Provide if request.deployment.is_none() => {
             let DeployNodeRequest { command_id, node, version, .. } = request;
@@ -335,17 +339,18 @@ fn destructive_order(step: &Step, request: DeployNodeRequest) -> Option<NodeOrde
         }
         Step::Provide => Action::ProvideAndDeploy(request),
         Step::Deploy(_) => Action::Deploy(request),
-        Step::Rebuild(_) => return Some(rebuild_order(request)),
+        Step::Rebuild(_) => return Some(rebuild_order(machine, request)),
         _ => return None,
     };
     Some(NodeOrder::new(action, &[]))
 }
 
 /// A manifest describes the whole deployment, except for the root disk and an absent config drive.
-fn rebuild_order(request: DeployNodeRequest) -> NodeOrder {
+fn rebuild_order(machine: &Machine, request: DeployNodeRequest) -> NodeOrder {
     let mut reset =
         ["deploy-steps", "partitions", "boot-wait", "options"].map(str::to_owned).to_vec();
-    if request.deployment.as_ref().is_some_and(|it| it.config_drive.is_some()) {
+    // An inherited network alone does not replace the keys and the user data.
+    if machine.deployment.as_ref().is_some_and(|it| it.config_drive.is_some()) {
         reset.push("config-drive".to_owned());
     }
     NodeOrder::new(Action::Rebuild(request), &reset)

@@ -10,8 +10,6 @@ use bessemer_domain::model::node::{
     Deployment, InstallSource, Installation, InstallerReport, InstallerStatus,
     KS_TEMPLATE_BYTES_MAX, KsTemplate, PowerState, StepResult, names_image_file,
 };
-use bessemer_domain::queries::readiness::live_image::{self, Kind};
-use bessemer_image::format::{Content, probe};
 use bessemer_process::{Cut, Process};
 use bessemer_proto::v1::Progress;
 use bessemer_runtime::chain;
@@ -23,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::boot_agent::boot;
 use super::context::{Context, bmc, deployment_of, node_of};
 use super::job::{Failure, Job, Trouble};
-use super::{boot_wait, cached_file, deadline, read_back};
+use super::{boot_wait, cached_file, deadline, live_image, read_back};
 use crate::http::{kickstart, origin};
 
 /// How long a server may take to send a template.
@@ -54,37 +52,12 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
         .await
         .map_err(|reason| invalid(format!("the kickstart's template: {reason}")))?;
     if let InstallSource::LiveImage { url, .. } = &installation.source {
-        Box::pin(check_live_image(url, &text)).await?;
+        Box::pin(live_image::check(context, job, url, &text)).await?;
     }
     if let Some(ksvalidator) = &context.settings.anaconda.ksvalidator {
         validate(ksvalidator, &text).await?;
     }
     Ok(StepResult::Kickstart(template))
-}
-
-/// Checks the live image, if the kickstart installs it. Only the machine has to reach its server.
-async fn check_live_image(url: &str, kickstart: &str) -> Result<(), Failure> {
-    let commands = kickstart.lines().filter(|line| line.trim_start().starts_with("liveimg"));
-    let mut words = commands.flat_map(|line| line.split([' ', '"', '\'']));
-    if !words.any(|word| word.ends_with(url)) {
-        return Ok(());
-    }
-    let start = match origin::peek(url).await {
-        Err(error) if error.status() == Some(http::StatusCode::NOT_FOUND) => {
-            let message = "the live image's server returned 404 Not Found";
-            return Err(Failure::new(Reason::LiveImageUnusable, message));
-        }
-        start => start.map(|it| it.content).unwrap_or_default(),
-    };
-    // A hybrid ISO also has a partition table.
-    let is_file_system = start.starts_with(b"hsqs") || start.get(0x8001..0x8006) == Some(b"CD001");
-    let kind = match probe(&start) {
-        _ if is_file_system => Some(Kind::FileSystem),
-        Content::TAR | Content::Compressed(_) => Some(Kind::Archive),
-        Content::Gpt | Content::Mbr | Content::Image(_) => Some(Kind::Disk),
-        _ => None,
-    };
-    Ok(live_image::check(url, kind)?)
 }
 
 /// The source in the form that the installer needs, if the request has another.

@@ -25,6 +25,7 @@ mod image_request;
 mod inspection;
 mod installer;
 mod job;
+mod live_image;
 mod machine;
 mod network;
 mod next_boot;

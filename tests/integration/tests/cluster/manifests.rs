@@ -89,7 +89,7 @@ async fn assert_dry_run_refuses_what_a_run_would(cluster: &Cluster, file: &Path,
     for (right, wrong, expected) in [
         ("", "", ""),
         ("links: [", "interfaces: [", "host-0: spec.network_data is in the format of nmstate"),
-        ("00:03:01", "00:03:00", "is already used"),
+        ("online: true", "online: false\n  disablePowerOff: true", "disable_power_off"),
         (
             "'#cloud-config'",
             "\"#cloud-config\\na: [\"",
@@ -108,7 +108,14 @@ async fn assert_dry_run_refuses_what_a_run_would(cluster: &Cluster, file: &Path,
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metal3s_manifests_deploy_hosts_and_applied_again_they_change_nothing() {
-    let site = Site::start(3).await;
+    // A preprovisioning network goes into an ISO that the conductor serves.
+    let ramdisk = tempfile::tempdir().unwrap();
+    for name in ["vmlinuz", "initramfs.zst", "cmdline", "bessemer-ramdisk.iso"] {
+        fs::write(ramdisk.path().join(name), "ramdisk").unwrap();
+    }
+    let listen = format!("127.0.0.1:{}", bessemer_testkit::free_port());
+    let config = format!("[http]\nlisten = {listen:?}\nramdisk_dir = {:?}\n", ramdisk.path());
+    let site = Site::with_config(3, config).await;
     let cluster = &site.cluster;
     let image = placed(cluster);
     let digest = digest_of_file(&image).unwrap();
@@ -142,6 +149,10 @@ async fn metal3s_manifests_deploy_hosts_and_applied_again_they_change_nothing() 
         let drive = status(host).await.deployment.unwrap().spec.unwrap().config_drive;
         assert_eq!(drive.is_some_and(|it| it.network_data.is_some()), has_network, "{host}");
     }
+    let edited = cluster.home().join("edited.yaml");
+    fs::write(&edited, manifests.replace("eno1", "eno2")).unwrap();
+    let plan = said(&apply(cluster, &edited, &["--dry-run"]).await);
+    assert_eq!(plan.matches("which need --reinstall").count(), 2, "{plan}");
     let allocations =
         cluster.client.list_allocations(Default::default()).await.unwrap().allocations;
     for (name, host) in [("worker", "host-2"), ("control-plane", "host-1")] {

@@ -212,6 +212,8 @@ async fn dry_run_of_apply_reports_a_deployment_that_would_be_refused() {
         let output = site.succeeds(&command(&format!("{{image: {{source: {image}}}}}"))).await;
         assert_eq!(output.contains("n cannot be deployed"), is_refused, "{output}");
     }
+    let strict = command("{image: {source: missing}}") + " --strict";
+    site.fails(&strict, &["1 of the manifests would be refused"]).await;
     let plain_text = command("{config_drive: {user_data: '#cloud-config'}}");
     site.fails(&plain_text, &["base64", "config_drive.user_data"]).await;
 }

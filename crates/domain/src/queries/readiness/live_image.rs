@@ -16,6 +16,8 @@ pub enum Kind {
     FileSystem,
     /// A disk image, with a partition table or in a format such as qcow2.
     Disk,
+    /// An empty file, or a web page.
+    NoImage,
 }
 
 /// Checks a live image by its content or, if that is not known, by its name.
@@ -34,6 +36,7 @@ pub fn check(url: &str, content: Option<Kind>) -> Result<(), Problem> {
             "is a file system image, which Anaconda would take for an archive; rename it to .img"
         }
         Some(Kind::Disk) => "is a disk image; deploy it with the deploy interface `direct`",
+        Some(Kind::NoImage) => "is empty or is a web page, such as a login form; check its URL",
         _ => return Ok(()),
     };
     Err(Problem::new(Reason::LiveImageUnusable, format!("the live image {reason}")))

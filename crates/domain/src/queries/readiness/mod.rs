@@ -60,6 +60,7 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
     node.spec.disk_wait()?;
     node.spec.has_external_boot_server()?;
     check_kernel_arguments(node)?;
+    check_no_glance_ramdisk(node)?;
     if let Some(remedy) = ramdisks.and_then(|ramdisks| missing_ramdisk(node, ramdisks)) {
         let message = format!("there is no deploy ramdisk for this node: {remedy}");
         return Err(Problem { reason: Reason::NoDeployRamdisk, message });
@@ -87,6 +88,19 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
     let message = "the node has no port, so its agent could not be identified: add one of the machine's MAC \
                    addresses with `bessemer port create`";
     Err(Problem { reason: Reason::NodeNotIdentifiable, message: message.to_owned() })
+}
+
+/// Ironic takes these files from Glance, and inspection rules such as Kayobe's set them so.
+fn check_no_glance_ramdisk(node: &Node) -> Result<(), Invalid> {
+    for key in ["deploy_kernel", "deploy_ramdisk"] {
+        let value = node.spec.driver_info.get(key).and_then(|it| it.as_str()).unwrap_or_default();
+        if node.spec.boot_interface() == BootInterface::Ipxe && value.parse::<uuid::Uuid>().is_ok()
+        {
+            let reason = "is a Glance image; give a URL, or remove it and any rule that sets it";
+            return Err(Invalid::new(&format!("driver_info.{key}"), value, reason));
+        }
+    }
+    Ok(())
 }
 
 /// Only a conductor's boot script has the node's own arguments.

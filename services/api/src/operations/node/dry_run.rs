@@ -1,11 +1,11 @@
 //! Tries a sequence of requests on a copy of the state, through the checks that they would meet.
 
+use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::ProvisionState;
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::queries::warnings::of_network;
 use bessemer_domain::{CommandBody, Invalid, Rejection, State};
 use bessemer_proto::v1;
-use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::preview_changes_request::change::Request;
 use bessemer_proto::v1::preview_changes_response::Outcome;
 use bessemer_wire::{Failure, port};
@@ -15,6 +15,7 @@ use super::{Api, Caller, Freshness, Requester};
 use crate::operations::deployment::pipeline::Purpose;
 use crate::operations::port::PORTS;
 use crate::operations::reference::new_id;
+use crate::operations::validation::check_address;
 
 const CHANGES_MAX: usize = 1000;
 
@@ -83,14 +84,19 @@ impl Api {
         let (action, terms) = order::parse(requester, &state, order)?;
         let reference = action.header().node;
         let node = Target::find(requester, &state, &reference)?.node;
-        let action = match (node.provision.state, action) {
-            (ProvisionState::Enroll, Action::Deploy(it) | Action::ProvideAndDeploy(it)) => {
-                let node = node.id;
-                self.try_command(&mut state, CommandBody::MakeAvailable { node })?;
-                Action::Deploy(it)
-            }
-            (_, action) => action,
-        };
+        if node.provision.state == ProvisionState::Enroll {
+            check_address(&node.spec).map_err(|error| {
+                Invalid::new("node", &reference, format!("cannot be managed: {error}"))
+            })?;
+            // This reaches `manageable` without a conductor.
+            let node = node.id;
+            self.try_command(&mut state, CommandBody::MakeAvailable { node })?;
+            let verb = ProvisionVerb::Manage;
+            self.try_command(
+                &mut state,
+                CommandBody::Provision { node, expected_version: None, verb },
+            )?;
+        }
         let target = Target::find(requester, &state, &reference)?;
         let body = Box::pin(self.command_for(target, action, terms, &mut Vec::new())).await?;
         let warning = body.terms().and_then(|it| it.first_boot_warning.clone());

@@ -54,13 +54,14 @@ pub fn drive_network_problem(document: &JsonMap) -> Option<String> {
     if document.is_empty() {
         return None;
     }
-    let document = normalized("", &document.clone().into());
+    let document = Value::from(document.clone());
     foreign_format(&document).or_else(|| check(&document).err())
 }
 
 fn check(document: &Value) -> Result<(), String> {
     let list = |key: &str| document[key].as_array().ok_or_else(|| format!("has no list `{key}`"));
     let links = list("links")?;
+    optional_list("the document", document, "services")?;
     let require = |path: &str, item: &Value, keys: &[&str]| {
         let missing = keys.iter().find(|key| item.get(key).is_none());
         missing.map_or(Ok(()), |key| Err(format!("has no `{key}` in {path}")))
@@ -74,10 +75,16 @@ fn check(document: &Value) -> Result<(), String> {
         let keys: &[_] = match link["type"].as_str() {
             Some("bond") => &["id", "bond_links"],
             Some("vlan") => &["id", "vlan_link", "vlan_id", "vlan_mac_address"],
-            _ if link.get("name").is_some() => &["id"],
-            _ => &["id", "ethernet_mac_address"],
+            _ if link.get("name").is_some() => &["id", "type"],
+            _ => &["id", "type", "ethernet_mac_address"],
         };
         require(&path, link, keys)?;
+        let address = link["ethernet_mac_address"].as_str().unwrap_or_default();
+        if keys.contains(&"ethernet_mac_address") && !address.contains(':') {
+            return Err(format!(
+                "has no `ethernet_mac_address` in {path} that is written with colons"
+            ));
+        }
         let members = link["bond_links"].as_array().into_iter().flatten();
         members.chain(link.get("vlan_link")).try_for_each(|id| resolve(&path, id))?;
     }
@@ -85,14 +92,28 @@ fn check(document: &Value) -> Result<(), String> {
         let path = format!("networks[{index}]");
         require(&path, network, &["link", "type"])?;
         resolve(&path, &network["link"])?;
+        optional_list(&path, network, "services")?;
+        let routes = optional_list(&path, network, "routes")?;
+        for route in routes.iter().filter(|it| it.get("destination").is_none()) {
+            require(&format!("a route of {path}"), route, &["network"])?;
+        }
         if ["ipv4", "ipv6", "static", "static6"].iter().any(|kind| network["type"] == *kind) {
             // cloud-init has a default netmask.
-            let netmask = network["netmask"].as_str().or(Some("24"));
+            let netmask = network["netmask"].as_str().filter(|it| !it.is_empty()).or(Some("24"));
             subnet(network["ip_address"].as_str().unwrap_or_default(), netmask)
                 .map_err(|_| format!("has no valid `ip_address` and `netmask` in {path}"))?;
         }
     }
     Ok(())
+}
+
+/// cloud-init accepts an absent list, but not null.
+fn optional_list<'a>(path: &str, item: &'a Value, key: &str) -> Result<&'a [Value], String> {
+    match item.get(key) {
+        None => Ok(&[]),
+        Some(Value::Array(items)) => Ok(items),
+        Some(_) => Err(format!("has `{key}` in {path} that is not a list")),
+    }
 }
 
 #[cfg(test)]
@@ -113,7 +134,8 @@ mod tests {
                 {"id": "v", "type": "vlan", "vlan_link": "b", "vlan_id": "7", "vlan_mac_address": mac},
             ],
             "networks": [
-                {"link": "v", "type": "ipv4", "ip_address": "192.0.2.5", "netmask": 24, "gateway": ""},
+                {"link": "v", "type": "ipv4", "ip_address": "192.0.2.5", "netmask": 24,
+                 "gateway": "", "routes": []},
             ],
         })
     }
@@ -145,6 +167,9 @@ mod tests {
             ("", json!({"version": 1, "config": []}), "version 1"),
             ("", json!({"interfaces": []}), "nmstate"),
             ("/networks", json!({}), "no list `networks`"),
+            ("/networks/0/routes", json!(null), "not a list"),
+            ("/networks/0/routes", json!([{}]), "`network` in a route"),
+            ("/links/0/ethernet_mac_address", json!("52-54-00-00-00-01"), "colons"),
             ("/networks/0/link", json!("x"), "link in networks[0]"),
             ("/networks/0/ip_address", json!(""), "`ip_address`"),
             ("/links/1/bond_links", json!(["x"]), "link in links[1]"),
