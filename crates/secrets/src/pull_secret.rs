@@ -116,7 +116,7 @@ impl AuthFile {
         }
         let matching = self.entries.iter().filter_map(|(key, login)| {
             let url = key.strip_prefix("https://").or_else(|| key.strip_prefix("http://"));
-            let scope = match url.or(self.is_legacy.then_some(key)) {
+            let scope = match url.or_else(|| self.is_legacy.then_some(key)) {
                 Some(url) => canonical(url.split('/').next()?),
                 None => canonical(key),
             };

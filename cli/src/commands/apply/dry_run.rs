@@ -30,13 +30,15 @@ struct Trial {
     name: String,
     edits: Vec<Request>,
     order: Option<Request>,
+    /// Whether the manifest describes a node that exists already.
+    is_enrolled: bool,
     /// Whether the order's preview, which has its warnings, is printed anyway.
     is_previewed: bool,
 }
 
 impl Applied<'_> {
-    /// Fails with every refusal that a run would meet. Version 0.2.0 only warned if a node's next
-    /// step is an order that would be refused, so that case fails only if `is_strict`.
+    /// Fails with every refusal that a run would meet. Scripts rely on exit code 0 for a refused
+    /// order on an enrolled node, as in version 0.2.0, so that case fails only if `is_strict`.
     pub(super) async fn check_plan(&self, wanted: &Wanted, is_strict: bool) -> Result<(), Failure> {
         match self.try_all(Vec::new()).await {
             Err(Error::Refused(it))
@@ -68,7 +70,7 @@ impl Applied<'_> {
             }
         }
         // Config drives are too large for one request.
-        for Trial { name, mut edits, order, is_previewed } in trials {
+        for Trial { name, mut edits, order, is_enrolled, is_previewed } in trials {
             let Some(order) = order.filter(|_| !refusals.contains_key(&name)) else { continue };
             edits.push(order);
             let outcome = self.try_all(edits).await?.pop().unwrap_or_default();
@@ -78,7 +80,7 @@ impl Applied<'_> {
             if outcome.refusal.is_empty() {
                 continue;
             }
-            if is_previewed && !is_strict {
+            if is_enrolled && !is_strict {
                 let warning = format!("{name} cannot be deployed: {}", outcome.refusal);
                 eprintln!("warning: {} (--strict makes this an error)", escaped(&warning));
             } else {
@@ -129,6 +131,7 @@ impl Applied<'_> {
             name: machine.name.clone(),
             edits: edits.collect(),
             order: order.map(Request::Order),
+            is_enrolled: node.is_some(),
             is_previewed: work::first_order(machine, &steps).is_some(),
         })
     }
@@ -147,7 +150,7 @@ impl Applied<'_> {
             refusals.insert(name.clone(), "no host has the labels of its hostSelector".to_owned());
         }
         let order = Some(Request::Deployment(claim.deployment.clone()));
-        Ok(Trial { name, edits: Vec::new(), order, is_previewed: false })
+        Ok(Trial { name, edits: Vec::new(), order, is_enrolled: false, is_previewed: false })
     }
 
     async fn try_all(&self, requests: Vec<Request>) -> Result<Vec<Outcome>, Error> {

@@ -40,8 +40,8 @@ pub(crate) struct Apply {
     /// Show the plan, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// With --dry-run, also exit with code 2 if a node's next step is a deployment that would be
-    /// refused, or if the plan exceeds --max-nodes.
+    /// With --dry-run, also exit with code 2 if the cleaning or deployment of an enrolled node
+    /// would be refused, or if the plan exceeds --max-nodes.
     #[arg(long, requires = "dry_run")]
     strict: bool,
     /// Do not prompt before disks are erased or overwritten. Without a terminal there is no prompt.
