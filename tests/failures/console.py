@@ -5,11 +5,11 @@ import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
-from testbed.checks import TIMEOUT, check
+from testbed.checks import TIMEOUT, check, check_contains
 from testbed.processes import kill, output
 from testbed.redfish import link
 
-from .lab import Lab, check_contains
+from .lab import Lab
 from .server import MANAGER, PASSWORD, USERNAME, Server
 from .shell import Shell, new_host_key, public_line
 

@@ -85,7 +85,3 @@ class Lab(Cluster):
         # The conductor replaces this placeholder with a machine's settings and boot token.
         placeholder = b"# bessemer: the network of this machine".ljust(8192, b"\n")
         (self.ramdisk_dir / "bessemer-ramdisk.iso").write_bytes(bytes(MIB) + placeholder)
-
-
-def check_contains(text: str, expected: str, subject: str) -> None:
-    check(expected in text, f"{subject} lacks `{expected}`:\n{text[-3000:]}")

@@ -3,10 +3,10 @@
 import tarfile
 from collections import Counter
 
-from testbed.checks import TIMEOUT, check
+from testbed.checks import TIMEOUT, check, check_contains
 from testbed.processes import output
 
-from .lab import Lab, check_contains
+from .lab import Lab
 from .server import Server
 
 # A hint that matches no disk. The table's row has another kind of hint, because `doctor` names

@@ -3,9 +3,9 @@
 import json
 from pathlib import Path
 
-from testbed.checks import check
+from testbed.checks import check, check_contains
 
-from .lab import Lab, check_contains
+from .lab import Lab
 from .server import Server
 
 SECRET = "Hunter-22"

@@ -3,11 +3,11 @@
 import json
 from email.message import Message
 
-from testbed.checks import check
+from testbed.checks import check, check_contains
 from testbed.processes import output
 from testbed.redfish import ROOT, Json, Reply, collection, link
 
-from .lab import Lab, check_contains
+from .lab import Lab
 from .server import Server, reply
 
 UPDATES = f"{ROOT}/UpdateService"

@@ -4,12 +4,12 @@ import json
 import time
 from email.message import Message
 
-from testbed.checks import check
+from testbed.checks import check, check_contains
 from testbed.processes import output
 from testbed.redfish import ROOT, SESSIONS, SYSTEM, Bmc, Reply, collection
 
 from .boot_faults import hang
-from .lab import Lab, check_contains
+from .lab import Lab
 from .repairs import TASK, add_update_service, update_step
 from .server import MANAGER, WAIT, Interceptor, Server, refusal, reply
 

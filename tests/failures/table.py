@@ -3,10 +3,10 @@
 import re
 from collections import defaultdict
 
-from testbed.checks import check
+from testbed.checks import check, check_contains
 
 from . import bmc_faults, boot_faults, image_faults
-from .lab import Lab, check_contains
+from .lab import Lab
 from .row import Row
 from .server import Server
 
