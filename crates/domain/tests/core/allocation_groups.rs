@@ -270,6 +270,28 @@ fn expiry_keeps_the_holders_config_drive_from_the_next() {
 }
 
 #[test]
+fn deleting_a_group_keeps_its_config_drive_from_the_next() {
+    let mut world = fleet("a");
+    allocate(&mut world, 1, "");
+    world.update(FieldChange::InstanceInfoKey("configdrive".into(), Some(json!({})))).unwrap();
+    world.expect(CommandBody::DeleteAllocation { allocation: world.node().allocation.unwrap() });
+    assert!(world.node().spec.instance_info.is_empty());
+}
+
+#[test]
+fn group_and_allocation_cannot_have_the_same_name() {
+    let mut world = fleet("aaaaaa");
+    allocate(&mut world, 2, "name:job");
+    let name = Some(NodeName::try_new("job").unwrap());
+    let spec = AllocationSpec { name, resource_class: "gold".into(), ..Default::default() };
+    let allocation = Uuid::max().into();
+    let refused =
+        world.send(CommandBody::CreateAllocation { allocation, spec: spec.into(), node: None });
+    assert!(refused.unwrap_err().to_string().contains("a group of allocations"));
+    assert!(allocate(&mut world, 2, "name:job-1").contains("already used"));
+}
+
+#[test]
 fn two_nodes_of_one_machine_count_once() {
     let mut world = fleet("");
     for number in [1, 2] {

@@ -217,7 +217,7 @@ pub(super) fn parse(
     Ok((action, terms))
 }
 
-/// If `reference` names a group and no allocation: the group's allocation of the order's node, or
+/// If `reference` names a group: the group's allocation of the order's node, or
 /// else another of the group, for which the order is then refused.
 fn group_member(
     requester: &Requester,
@@ -226,12 +226,6 @@ fn group_member(
     action: &Action,
 ) -> Option<AllocationId> {
     let own = Target::find(requester, state, &action.header().node).ok()?.node.allocation;
-    // An unnamed group has the id of its first allocation.
-    let named = reference.parse::<AllocationId>().is_err()
-        && allocation::find(requester.who.project(), state, reference).is_ok();
-    if reference.is_empty() || named {
-        return None;
-    }
     state.allocation_group(reference).iter().map(|it| it.id).min_by_key(|id| Some(*id) != own)
 }
 

@@ -54,7 +54,7 @@ pub(crate) fn expire(
 
 /// Removes what the holder has prepared for a deployment, which would otherwise become part of the
 /// next holder's.
-fn without_request(node: &Node) -> Option<Event> {
+pub(super) fn without_request(node: &Node) -> Option<Event> {
     let mut spec = NodeSpec::clone(&node.spec);
     spec.instance_info.retain(|key, _| MACHINE_KEYS.contains(&key.as_str()));
     spec.instance_name.clear();

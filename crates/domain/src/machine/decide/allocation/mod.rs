@@ -66,8 +66,9 @@ pub(super) fn create_group(
     request.check()?;
     let expiry = request.ttl_seconds.map(|ttl| Expiry::after(now, ttl)).transpose()?;
     let group = request.membership(1).group;
-    if !state.allocation_group(&group).is_empty() {
-        return Err(taken("name", group, "a group of allocations".to_owned()));
+    check_no_group(state, &group)?;
+    if let Some(holder) = request.spec.name.as_ref().and_then(|it| state.allocation_by_name(it)) {
+        return Err(taken("name", group, format!("allocation {}", holder.id)));
     }
     let common = AllocationSpec { candidate_nodes: Vec::new(), ..request.spec.clone() };
     let mut members = Vec::new();
@@ -156,7 +157,11 @@ pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
             allowed: node.provision.state.verbs(),
         });
     }
-    Ok(released(node))
+    let mut events = released(node);
+    if state.membership(id).is_some() && node.deployment.is_none() {
+        events.extend(expiry::without_request(node).map(|event| (Subject::Node(node.id), event)));
+    }
+    Ok(events)
 }
 
 /// Deletes all allocations or none.
@@ -188,8 +193,17 @@ fn check_name(state: &State, id: AllocationId, name: Option<&NodeName>) -> Resul
         Some((name, holder)) if holder != id => {
             Err(taken("name", name.to_string(), format!("allocation {holder}")))
         }
-        Some(_) | None => Ok(()),
+        Some(_) => Ok(()),
+        None => name.map_or(Ok(()), |name| check_no_group(state, name.as_str())),
     }
+}
+
+/// Groups and allocations share their names, because an order's condition takes either.
+fn check_no_group(state: &State, name: &str) -> Result<(), Rejection> {
+    if state.allocation_group(name).is_empty() {
+        return Ok(());
+    }
+    Err(taken("name", name.to_owned(), "a group of allocations".to_owned()))
 }
 
 fn taken(field: &str, value: String, holder: String) -> Rejection {
