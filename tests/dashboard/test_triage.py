@@ -113,7 +113,13 @@ def retry(browser, page, fleet):
     browser.review(page, "triage-retry")
     # A colleague repairs one node while the confirmation is open.
     fleet.bessemer("node", "rebuild", "r3-n0", "--wait")
+    # Another node changes hands, so its failed order is no longer its tenant's.
+    fleet.bessemer("node", "set", "r3-n1", "--lessee", "biology")
     page.get_by_role("button", name="Rebuild 9 nodes").click()
+    expect(page.locator("[data-state=active] b")).to_have_text("35")
+    expect(page.get_by_role("button", name="Retry deployment")).to_have_count(0)
+    assert "rebuild" not in fleet.bessemer("operation", "list", "--node", "r3-n1")
+    fleet.bessemer("node", "rebuild", "r3-n1", "--wait")
     expect(page.locator("[data-state=active] b")).to_have_text("36")
     assert fleet.bessemer("operation", "list", "--node", "r3-n0").count("rebuild") == 1
 

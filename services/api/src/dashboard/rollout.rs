@@ -221,7 +221,7 @@ fn head(rollout: &v1::Rollout, status: &v1::RolloutStatus, may_act: bool) -> Mar
     html! {
         div.head {
             h1 { "Rollout " (label(rollout)) }
-            (chip(&status))
+            (chip(status))
             span.nowrap { (progress(status)) }
         }
         @if may_act {

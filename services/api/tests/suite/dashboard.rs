@@ -498,6 +498,33 @@ async fn a_confirmation_is_refused_when_its_preview_is_out_of_date() {
 }
 
 #[tokio::test]
+async fn a_confirmation_is_refused_when_its_page_had_no_preview() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = Running::with_conductor(dir.path()).await;
+    running.create("m1").await;
+    running.make_available("m1").await;
+    let set_maintenance = async |maintenance| {
+        let request =
+            v1::SetNodeMaintenanceRequest { node: "m1".into(), maintenance, ..Default::default() };
+        running.client.set_node_maintenance(request).await.unwrap();
+    };
+    let page = async |path: &str, fields: &[(&str, &str)]| {
+        running.submit(path, &running.dashboard, fields).await.text().await.unwrap()
+    };
+    set_maintenance(true).await;
+    let asked = page("/selection", &[("action", "deploy"), ("node", "m1")]).await;
+    let facts = asked.split(r#"name="facts" value=""#).nth(1).unwrap().split('"').next().unwrap();
+    set_maintenance(false).await;
+
+    let checksum = "0".repeat(64);
+    let fields =
+        [("nodes", "m1"), ("image", "http://h/a.raw"), ("checksum", &checksum), ("facts", facts)];
+    assert!(page("/selection/deploy", &fields).await.contains("has no preview of node m1"));
+    assert_eq!(running.get("m1").await.status.unwrap().provision_state, "available");
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn network_form_sets_the_interface_and_a_port() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::start(dir.path()).await;

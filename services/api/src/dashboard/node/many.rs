@@ -127,6 +127,9 @@ async fn page(
     let fields = super::form::fields(dashboard, action, values, false).await;
     let previewed: Vec<_> = nodes.iter().map(|node| node.id).collect();
     let preview = preview::section(&dashboard.api, who, &previewed, action, values).await;
+    let continues = values.retry
+        && action == Action::Provision(Verb::Manage)
+        && nodes.iter().any(|node| retry::provides(&state, node));
     let main = html! {
         (notice)
         section.panel.narrow {
@@ -142,7 +145,7 @@ async fn page(
                     p.note { "Left out because of their state: " (left_out.join(", ")) }
                 }
                 (allocated)
-                @if values.retry && nodes.iter().any(|node| retry::provides(&state, node)) {
+                @if continues {
                     p.note { "The next page previews the cleaning, and asks you to confirm it." }
                 }
                 @if let Some(what) = action.consequence() { p.warning { "On each: " (what) } }

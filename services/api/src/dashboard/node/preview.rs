@@ -18,6 +18,8 @@ use crate::operations::caller::Requester;
 
 const AT_ONCE: usize = 64;
 
+const FACTS_OF_NO_NODE: &str = "none";
+
 /// For the actions whose fields change the preview.
 pub(super) fn button(action: Action) -> Markup {
     let has_fields = matches!(
@@ -39,10 +41,14 @@ pub(super) async fn section(
     };
     let previews: Vec<_> =
         stream::iter(nodes.iter().copied()).map(one).buffered(AT_ONCE).collect().await;
-    let facts: Vec<_> = previews
+    let mut facts: Vec<_> = previews
         .iter()
         .filter_map(|(_, it)| Some(it.as_ref().ok()?.as_ref()?.facts.as_str()))
         .collect();
+    if facts.is_empty() && previews.iter().any(|it| matches!(it.1, Err(Failure::Rejected(_)))) {
+        // The refusal may end while the page is open, and empty facts would bind nothing.
+        facts.push(FACTS_OF_NO_NODE);
+    }
     let state = api.ledger.state();
     html! {
         @if state.feature_level() >= FeatureLevel::BINDS_ORDERS {

@@ -37,6 +37,18 @@ fn is_repeatable(state: &State, operation: &Operation) -> bool {
     operation.end.as_ref().is_some_and(|end| end.result.state == Ending::Failed)
         && state.restored().is_none_or(|restored| operation.revision > restored.from_revision)
         && !state.is_held(operation.node)
+        && state.node(operation.node).is_some_and(|node| !has_new_user(state, node, operation))
+}
+
+/// Whether the node is in use, and has changed hands since the operation.
+fn has_new_user(state: &State, node: &Node, operation: &Operation) -> bool {
+    let allocation = node.allocation.and_then(|id| state.allocation(id));
+    let has_new_tenant = || {
+        operation.lessee != node.spec.lessee
+            || state.since_handover(node).last_error != node.last_error
+    };
+    allocation.is_some_and(|it| it.created_at > operation.started_at)
+        || (node.deployment.is_some() && has_new_tenant())
 }
 
 /// The node's last order that did work on the machine, if it can be repeated.
