@@ -123,6 +123,7 @@ impl Applied<'_> {
             spec: NodeSpec { network_data, ..NodeSpec::default() },
             deployment: Some(claim.deployment.clone()),
             legacy_deployment: claim.legacy_deployment.clone(),
+            has_stored_network: manifest_of(&node, machines).is_none(),
             follows_url: true,
             reinstalls: self.reinstalls,
             namespace: Some(claim.namespace.clone()),

@@ -64,9 +64,10 @@ pub(super) async fn judge(
     let network = |spec: &DeploymentSpec| spec.config_drive.as_ref()?.network_data.clone();
     let is_inherited = machine.deployment.as_ref().and_then(network) != network(&wanted);
     let deployed = running.and_then(|it| it.spec.as_ref());
-    let has_other_network =
-        is_inherited && deployed.is_some_and(|it| network(it) != network(&wanted));
-    if machine.describes(system) && !has_other_network {
+    let may_have_other_network = is_inherited
+        && !machine.has_stored_network
+        && deployed.is_none_or(|it| network(it) != network(&wanted));
+    if machine.describes(system) && !may_have_other_network {
         return Ok(Verdict::Matches);
     }
     let mut request = CompareDeploymentRequest::default();
@@ -79,6 +80,9 @@ pub(super) async fn judge(
         }
         compared => compared?,
     };
+    if machine.describes(system) && deployed.is_none() && comparison.different.is_empty() {
+        return Ok(Verdict::Matches);
+    }
     Ok(Verdict::new(machine, comparison, status.system.as_ref().is_some_and(|it| it.is_adopted)))
 }
 

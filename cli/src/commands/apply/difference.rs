@@ -261,6 +261,7 @@ mod tests {
 
     fn machine() -> Machine {
         Machine {
+            has_stored_network: false,
             name: "m1".to_owned(),
             spec: NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() },
             named: Vec::new(),

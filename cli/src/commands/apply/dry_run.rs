@@ -106,6 +106,11 @@ impl Applied<'_> {
 
     async fn trial(&self, machine: &Machine) -> Result<Trial, Failure> {
         let Look { node, steps, .. } = self.look(machine).await?;
+        let status = node.as_ref().and_then(|it| it.status.as_ref());
+        if status.is_some_and(|it| it.maintenance) && steps.contains(&Step::Manage) {
+            let name = escaped(&machine.name);
+            eprintln!("warning: {name} is in maintenance; a run waits until that is ended");
+        }
         let edits = steps.iter().filter_map(|step| match step {
             Step::Create => Some(Request::CreateNode(work::creation(machine))),
             Step::Set(it) => Some(Request::UpdateNode(work::update(machine, node.as_ref()?, it))),

@@ -250,6 +250,7 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
         deployment: deployment.transpose()?,
         legacy_deployment: None,
         is_on: spec.online,
+        has_stored_network: false,
         follows_url: true,
         reinstalls: false,
         namespace: Some(manifest.namespace.clone()),

@@ -32,6 +32,8 @@ pub(crate) struct Machine {
     /// Whether it is to be on once something runs on it, if the manifest says.
     pub(crate) is_on: Option<bool>,
     pub(crate) usage: Usage,
+    /// Whether `spec.network_data` is from the node and in no manifest. It then reinstalls nothing.
+    pub(crate) has_stored_network: bool,
     /// Whether only another image URL reinstalls it, as in Metal3.
     pub(crate) follows_url: bool,
     /// Whether every difference reinstalls it, and so does a system that cannot be compared.

@@ -106,16 +106,20 @@ async fn assert_dry_run_refuses_what_a_run_would(cluster: &Cluster, file: &Path,
     assert_eq!(cluster.client.all_nodes(&Default::default()).await.unwrap(), []);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn metal3s_manifests_deploy_hosts_and_applied_again_they_change_nothing() {
-    // A preprovisioning network goes into an ISO that the conductor serves.
-    let ramdisk = tempfile::tempdir().unwrap();
+/// A preprovisioning network goes into an ISO that the conductor serves.
+async fn site_with_ramdisk(dir: &Path) -> Site {
     for name in ["vmlinuz", "initramfs.zst", "cmdline", "bessemer-ramdisk.iso"] {
-        fs::write(ramdisk.path().join(name), "ramdisk").unwrap();
+        fs::write(dir.join(name), "ramdisk").unwrap();
     }
     let listen = format!("127.0.0.1:{}", bessemer_testkit::free_port());
-    let config = format!("[http]\nlisten = {listen:?}\nramdisk_dir = {:?}\n", ramdisk.path());
-    let site = Site::with_config(3, config).await;
+    let config = format!("[http]\nlisten = {listen:?}\nramdisk_dir = '{}'\n", dir.display());
+    Site::with_config(3, config).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metal3s_manifests_deploy_hosts_and_applied_again_they_change_nothing() {
+    let ramdisk = tempfile::tempdir().unwrap();
+    let site = site_with_ramdisk(ramdisk.path()).await;
     let cluster = &site.cluster;
     let image = placed(cluster);
     let digest = digest_of_file(&image).unwrap();
