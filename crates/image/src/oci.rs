@@ -278,10 +278,10 @@ impl Descriptor {
 /// An architecture as the specification wants it named; nodes, and some indices, have Linux's names.
 #[must_use]
 pub fn go_name(architecture: &str) -> &str {
-    match architecture {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        same => same,
+    match architecture.trim().to_ascii_lowercase().as_str() {
+        "x86_64" | "amd64" => "amd64",
+        "aarch64" | "arm64" => "arm64",
+        _ => architecture,
     }
 }
 

@@ -109,6 +109,9 @@ impl FeatureLevel {
     /// From this level, allocations come in groups, expire, and name the condition that failed.
     pub const ALLOCATES_GROUPS: Self = Self(7);
 
+    /// From this level, a rollout has one image for each architecture, however that is known.
+    pub const PINS_ARCHITECTURES: Self = Self(7);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

@@ -60,7 +60,10 @@ pub fn compare(state: &State, node: &Node, request: Request<'_>) -> Option<Compa
     let is_same_source = same_source(wanted, &running.spec);
     note(SOURCE, (is_same_source || !is_undescribed).then_some(is_same_source));
     if is_same_source {
-        let images = request.content.image_for(node, wanted).zip(running.image.as_ref());
+        let images = request
+            .content
+            .image_for(state.feature_level(), node, wanted)
+            .zip(running.image.as_ref());
         let is_same = images.map(|(wanted, running)| wanted.has_same_content(running));
         let listed = state.parts(node.id).system.source_checksum_of(node, running.id);
         note(CHECKSUM, is_same.or_else(|| same_checksum(request, running, listed)));

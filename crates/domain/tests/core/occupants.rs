@@ -3,7 +3,9 @@
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::rollout;
 use bessemer_domain::model::ids::{NodeId, RestorationId};
-use bessemer_domain::model::node::{FieldChange, ProvisionState, Step, Verb};
+use bessemer_domain::model::node::{
+    FieldChange, MachineFact, MachineModel, ProvisionState, Step, Verb,
+};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::rollout::{RolloutSpec, Stage};
 use bessemer_domain::{CommandBody, Event};
@@ -11,7 +13,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use crate::node_record::observe;
-use crate::rollouts::{create, fleet, id, spec};
+use crate::rollouts::{create, fleet, id, spec, succeed};
 use crate::standby::{deploy, fail, provided};
 use crate::world::{World, deployment, ramdisk, resolved};
 
@@ -60,6 +62,41 @@ fn rollout_skips_leased_node_and_reuses_canary_image() {
     let world = scenario();
     assert_eq!(stages(&world), [Stage::Succeeded, Stage::Deploying, Stage::Skipped]);
     assert_eq!(world.node().deployment.as_ref().unwrap().image, Some(resolved(1 << 30)));
+}
+
+#[test]
+fn rollout_reuses_a_registry_image_only_for_the_same_architecture() {
+    for (by_bmc, by_property, is_reused) in [
+        ("x86_64", None, true),
+        ("aarch64", None, false),
+        ("", None, false),
+        ("", Some("AMD64"), true),
+        ("x86_64", Some("riscv64"), false),
+    ] {
+        let (world, nodes) = fleet(2);
+        let mut world = world.upgraded();
+        for (node, architecture) in nodes.iter().zip(["x86_64", by_bmc]) {
+            world.subject = *node;
+            let model = MachineModel {
+                vendor: "Example".into(),
+                product: "One".into(),
+                architecture: architecture.into(),
+            };
+            world.record(vec![MachineFact::Model(model)]);
+            world.settle();
+        }
+        if let Some(name) = by_property {
+            world.set_property("cpu_arch", json!(name));
+        }
+        let mut deployment = deployment();
+        let image = deployment.image.as_mut().unwrap();
+        image.source = "oci://registry.example/os:1".to_owned();
+        image.checksum = None;
+        create(&mut world, 1, &RolloutSpec { deployment, ..spec(1, 1, 0) }, &nodes).unwrap();
+        succeed(&mut world, nodes[0]);
+        let second = world.state.node(nodes[1]).unwrap().deployment.as_ref().unwrap();
+        assert_eq!(second.image.is_some(), is_reused, "{by_bmc} {by_property:?}");
+    }
 }
 
 #[test]

@@ -48,7 +48,7 @@ pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Fail
         };
         Box::pin(check_image(context, job, &request)).await
     };
-    let known = architecture(&node, node.inventory.as_deref());
+    let known = node.image_architecture();
     if !known.is_empty() {
         resolve(known).await?;
     } else if let Err(failure) = resolve("x86_64").await {

@@ -1,7 +1,6 @@
 //! The request for a node's image, with the node's registry login.
 
 use bessemer_domain::model::node::{DeploymentSpec, ImageSpec, Node};
-use bessemer_domain::queries::readiness::image::architecture;
 use bessemer_domain::{FeatureLevel, Reason};
 use bessemer_proto::v1::{PrepareImageRequest, SourceAccess};
 use bessemer_secrets::{explain_login, registry_login};
@@ -53,7 +52,7 @@ pub(super) fn prepare_request(
         digest_optional: context.cluster.replica.state().feature_level()
             >= FeatureLevel::HOLDS_SITE,
         image: Some(image_spec_to_proto(image)),
-        architecture: architecture(node, node.inventory.as_deref()).to_owned(),
+        architecture: node.image_architecture().to_owned(),
         pull_secret: pull_secret(context, node, image)?,
         access: source_access(context, node),
         ..PrepareImageRequest::default()

@@ -304,10 +304,9 @@ impl CurrentStep<'_> {
 
     /// The reason to fail a step that the conductor reported as successful, if any.
     fn refusal(&self, state: &State, result: &StepResult) -> Option<(&'static str, String)> {
-        if state
-            .rollout_of(self.node)
-            .is_some_and(|(_, mut terms)| !terms.content.learn(self.node, result))
-        {
+        if state.rollout_of(self.node).is_some_and(|(_, mut terms)| {
+            !terms.content.learn(state.feature_level, self.node, result)
+        }) {
             let message = "the source has changed since another node of the rollout resolved it";
             return Some((Reason::ImageChanged.as_str(), message.to_owned()));
         }

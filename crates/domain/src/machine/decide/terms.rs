@@ -47,7 +47,8 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
                 return Err(Invalid::new("node", &node.label(), reason).into());
             }
             added.extend(
-                pin_content(&terms.content, node, deployment).map(|event| (subject.clone(), event)),
+                pin_content(state, &terms.content, node, deployment)
+                    .map(|event| (subject.clone(), event)),
             );
             if let message @ Some(_) = terms.first_boot_warning.clone() {
                 added.push((
@@ -119,12 +120,17 @@ fn resolved_for_rollout(
     let node = state.node(*id)?;
     let (rollout, known) = state.rollout_of(node)?;
     let mut terms = Box::new(known.clone());
-    terms.content.learn(node, result);
+    terms.content.learn(state.feature_level, node, result);
     (*terms != known).then_some((Subject::Rollout(rollout), Event::RolloutTermsRecorded { terms }))
 }
 
 /// Makes a new deployment one of this content.
-fn pin_content(content: &Content, node: &Node, deployment: &mut Deployment) -> Option<Event> {
+fn pin_content(
+    state: &State,
+    content: &Content,
+    node: &Node,
+    deployment: &mut Deployment,
+) -> Option<Event> {
     let spec = &mut deployment.spec;
     if let (Some(image), Some(checksum)) = (&mut spec.image, &content.checksum) {
         if spec.deploy_interface == DeployInterface::Direct
@@ -141,7 +147,7 @@ fn pin_content(content: &Content, node: &Node, deployment: &mut Deployment) -> O
     } else if [DeployInterface::Direct, DeployInterface::Ansible].contains(&spec.deploy_interface)
         && spec.image_download_source == ImageDownloadSource::Local
     {
-        deployment.image = content.image_for(node, spec).cloned();
+        deployment.image = content.image_for(state.feature_level, node, spec).cloned();
     }
     None
 }

@@ -146,12 +146,23 @@ impl Node {
     /// its BMC.
     #[must_use]
     pub fn architecture(&self) -> Option<Architecture> {
+        self.architecture_names().find_map(Architecture::named)
+    }
+
+    /// The architecture for which an image is chosen in a registry. It may be one for which there
+    /// is no ramdisk, and is empty if unknown.
+    #[must_use]
+    pub fn image_architecture(&self) -> &str {
+        self.architecture_names().find(|name| !name.is_empty()).unwrap_or_default()
+    }
+
+    fn architecture_names(&self) -> impl Iterator<Item = &str> {
         let names = [
             self.spec.properties.get("cpu_arch").and_then(serde_json::Value::as_str),
             self.inventory.as_ref().map(|inventory| inventory.cpu_architecture.as_str()),
             self.machine.model.as_ref().map(|model| model.architecture.as_str()),
         ];
-        names.into_iter().flatten().find_map(Architecture::named)
+        names.into_iter().flatten()
     }
 }
 

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bessemer_domain::model::node::{Deployment, ImageChecksum, Node};
-use bessemer_domain::queries::readiness::image::architecture;
 use bessemer_proto::v1;
 use bessemer_secrets::registry_login;
 use bessemer_wire::deployment::image_spec_to_proto;
@@ -24,6 +23,9 @@ impl Api {
         let image = previous.spec.image.as_ref()?;
         let has_tag = image.source.starts_with("oci://") && !image.source.contains("@sha256:");
         let change = match image.checksum {
+            _ if has_tag && !node.image_architecture().is_empty() && previous.image.is_some() => {
+                "the image's tag has moved, or the node's architecture has changed"
+            }
             _ if has_tag => "the image's tag has moved",
             Some(ImageChecksum::File { .. }) => "the image's checksum file lists another digest",
             None if image.source.starts_with("file://") => "the image's file was modified",
@@ -36,7 +38,7 @@ impl Api {
             image: Some(image_spec_to_proto(image)),
             pull_secret: registry_login(self.keys.as_ref(), node, &image.source)
                 .unwrap_or_default(),
-            architecture: architecture(node, node.inventory.as_deref()).to_owned(),
+            architecture: node.image_architecture().to_owned(),
             deployed_image_id: previous.image.iter().map(|it| it.id.as_str()).collect(),
             deployed_container: previous.container.iter().map(|it| it.reference.as_str()).collect(),
             access: self.source_access(project),
