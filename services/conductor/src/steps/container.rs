@@ -1,5 +1,7 @@
 //! Deploy interface `bootc`: which container is meant is looked up once, and the agent runs that one.
 
+use std::time::Duration;
+
 use bessemer_domain::Reason;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{Deployment, StepResult};
@@ -11,15 +13,16 @@ use bessemer_proto::v1::{
     BootcInstallTask, ContainerBlob, GetContainerManifestRequest, Image, ImageSpec,
     PinContainerRequest, PrepareImageRequest, Progress,
 };
-use bessemer_runtime::chain;
 use bessemer_wire::container::{
     options_to_proto, pinned_from_proto, pinned_to_proto, report_from_proto,
 };
 
 use super::context::{Context, deployment_of, node_of};
 use super::image_request::{image_of, pull_secret, source_access};
-use super::job::{Failure, Job, Trouble};
-use super::{agent_task, boot_agent, cached_file, survey};
+use super::job::{Failure, Job};
+use super::{agent_task, boot_agent, cached_file, read_back, survey};
+
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Looks up which container the deployment's tag means. A conductor that takes over before that was recorded looks anew.
 pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Failure> {
@@ -67,15 +70,20 @@ async fn check_image(
     let container = job.persist(async || context.images.container_manifest(request).await).await?;
     let Some(blob) = container.blobs.into_iter().next() else { return Ok(()) };
     let file = cache_blob(context, job, request, blob).await?;
-    let read = || async {
-        let (size, response) = cached_file::read(context, job, &file, &request.source).await?;
+    let read = async {
+        let (size, response) =
+            cached_file::read(context, job, &file, &request.source).await.ok()?;
         if size > MAX_DOCUMENT_BYTES as u64 {
-            return Ok(Default::default());
+            return None;
         }
-        response.bytes().await.map_err(|error| Trouble::Passing(chain(&error)))
+        response.bytes().await.ok()
     };
-    let configuration: serde_json::Value =
-        serde_json::from_slice(&job.persist(read).await?).unwrap_or_default();
+    // The caches' URLs may be reachable only from the machines' network.
+    let Ok(Some(content)) = tokio::time::timeout(READ_TIMEOUT, read).await else {
+        let cause = "the conductor cannot read the container's architecture from an image cache";
+        return read_back::not_verified(context, job, cause).await;
+    };
+    let configuration: serde_json::Value = serde_json::from_slice(&content).unwrap_or_default();
     let wanted = &request.architecture;
     match configuration["architecture"].as_str().filter(|it| !it.is_empty()) {
         Some(own) if go_name(own) != go_name(wanted) => Err(Failure::new(

@@ -5,7 +5,7 @@ use bessemer_domain::queries::readiness::live_image::{self, Kind};
 use bessemer_image::format::{Content, probe};
 use bessemer_runtime::chain;
 
-use super::context::Context;
+use super::context::{Context, read};
 use super::job::{Failure, Job};
 use super::read_back;
 use crate::http::origin;
@@ -26,9 +26,11 @@ pub(super) async fn check(
     if !words.any(|word| word.ends_with(url)) {
         return Ok(());
     }
+    // The machine may get another response than the conductor, but no system is stopped to try.
+    let has_system = read(context, job, |state, node| state.system(node).is_some())?;
     match origin::peek(url).await {
         Ok(start) => Ok(live_image::check(url, kind_of(&start.content))?),
-        Err(error) if error.status() == Some(http::StatusCode::NOT_FOUND) => {
+        Err(error) if has_system && error.status() == Some(http::StatusCode::NOT_FOUND) => {
             let message = "the live image's server returned 404 Not Found";
             Err(Failure::new(Reason::LiveImageUnusable, message))
         }
