@@ -81,7 +81,7 @@ def enroll_and_delete(browser, fleet):
         browser.review(page, "doctor")
 
         page.goto("/nodes/twin")
-        expect(page.locator(".problem code").first).to_have_text("HARDWARE")
+        expect(page.locator(".problem > p > code").first).to_have_text("HARDWARE")
         browser.review(page, "failed-node")
         for name in ["twin", "pinned"]:
             page.goto(f"/nodes/{name}")
