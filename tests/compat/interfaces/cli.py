@@ -41,6 +41,8 @@ SAMPLES = (
     "true",
     '{"key": 1}',
     "[]",
+    "1=127.0.0.1",
+    "extra.rack",
 )
 
 # Runs a program, given its name and arguments.
