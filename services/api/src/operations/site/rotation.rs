@@ -126,7 +126,11 @@ impl Api {
             })
         };
         let drafter = hosts.iter().filter(|it| it.status.is_some()).max_by_key(|it| is_current(it));
-        let drafter = drafter.and_then(|it| site.hosts.get(&it.id)).ok_or_else(no_hosts)?;
+        let drafter = drafter.and_then(|it| site.hosts.get(&it.id)).ok_or_else(|| {
+            let reason = "has no host manager that responds; retry, or check that the unit \
+                          bessemer-host or `bessemer serve` is running";
+            if site.hosts.is_empty() { no_hosts() } else { Invalid::new("the site", "", reason) }
+        })?;
         let required = self.required_hosts(site, credential).await;
         let change =
             message!(v1::CheckChangeRequest { credential: credential.as_str().to_owned() });
