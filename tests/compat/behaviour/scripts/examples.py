@@ -122,8 +122,10 @@ def programs(lab: Lab) -> None:
         run_subscriber(lab)
     if (EXAMPLES / "controller.py").exists():
         run_controller(lab)
+    if (EXAMPLES / "verify_history.py").exists():
+        run_program(lab, "verify_history.py", API, f"{lab.dir}/verified-tip", nodes="m1")
 
-    known = {"deploy.py", "deploy_with_openstacksdk.py", "subscribe.py", "controller.py"}
+    known = {"deploy.py", "deploy_with_openstacksdk.py", "subscribe.py", "controller.py", "verify_history.py"}
     if unknown := {program.name for program in EXAMPLES.glob("*.py")} - known:
         raise RuntimeError(f"run these examples too: {unknown}")
 
