@@ -25,6 +25,9 @@ const CHANGES_MAX: usize = 1000;
 
 const FULL_CHECK_NEEDS: &str = "needs an operator without a project, and members of version 0.3.0";
 
+/// A fault of the site, for which version 0.2.0 did not fail a valid manifest.
+const NO_RAMDISK: &str = "there is no deploy ramdisk";
+
 /// The requests for one manifest.
 struct Trial {
     name: String,
@@ -80,7 +83,7 @@ impl Applied<'_> {
             if outcome.refusal.is_empty() {
                 continue;
             }
-            if is_enrolled && !is_strict {
+            if (is_enrolled || outcome.refusal.contains(NO_RAMDISK)) && !is_strict {
                 let warning = format!("{name} cannot be deployed: {}", outcome.refusal);
                 eprintln!("warning: {} (--strict makes this an error)", escaped(&warning));
             } else {
