@@ -15,6 +15,7 @@ NOT_RUN = {
     "init": SITE,
     "serve": SITE,
     "host join-token": SITE,
+    "host prepare-reboot": SITE,
     "host retire": SITE,
     "host renew-certificates": SITE,
     "host rotate-authority": SITE,
@@ -356,6 +357,8 @@ def resources(lab: Lab) -> None:
         case(f"{kind} delete {created}", note="again")
     case("allocation create --name none --resource-class silver")
     case("allocation show none", output=["status.state"])
+    if lab.has("allocation renew"):
+        case("allocation renew absent")
 
 
 def images_and_imports(lab: Lab) -> None:
