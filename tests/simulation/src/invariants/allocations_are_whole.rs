@@ -1,7 +1,7 @@
 //! A request gets all of its nodes or none, no node has two allocations, and an allocation expires
 //! only after its last renewal has run out, and never once its node was deployed.
 //!
-//! Why: two jobs that each hold half of what they need wait for each other for ever, and a machine
+//! Two jobs that each hold half of what they need wait for each other for ever, and a machine
 //! that is handed out twice loses the first job's data.
 
 use std::collections::BTreeMap;
