@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. The metrics are those of docs/metrics.md.
+# Alert rules for Prometheus. The metrics are those of docs/reference/metrics.md.
 groups:
   - name: bessemer
     rules:

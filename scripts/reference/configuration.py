@@ -12,7 +12,7 @@ from .markdown import code, table
 from .source import doc, find, read
 
 INTRODUCTION = """\
-Every key of the three services, and the [site settings](#site-settings). [Configuration](../configuration.md) has
+Every key of the three services, and the [site settings](#site-settings). [Configuration](../guides/configuration.md) has
 examples, and explains environment variables and `--check-config`. A table's required keys are needed only if the
 table is present."""
 

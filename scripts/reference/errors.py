@@ -7,7 +7,7 @@ from .source import doc, read
 
 INTRODUCTION = """\
 A failed gRPC call carries one of these reasons in `google.rpc.ErrorInfo`. Reasons are stable; messages are not. The
-[API guide](../api-guide.md#errors) explains metadata and retries."""
+[API guide](../guides/api-guide.md#errors) explains metadata and retries."""
 STEPS = """\
 A failed step has one of these reasons, in its event and in the node's `failure_reason`. Requests for images fail with
 those of the image cache, too."""

@@ -8,7 +8,7 @@ from .source import REPOSITORY
 
 INTRODUCTION = """\
 Every event type, with the fields of its `data`. The [JSON Schema](../schemas/events-v1.json) has their types.
-[Events](../events.md) explains the record and how to subscribe."""
+[Events](../guides/events.md) explains the record and how to subscribe."""
 
 
 def page() -> list[str]:

@@ -5,7 +5,7 @@ from .source import find
 
 INTRODUCTION = """\
 The markers and versions that this release writes. It also reads those of all earlier releases;
-[Compatibility](../compatibility.md#stored-formats) describes how each format is tested."""
+[Compatibility](compatibility.md#stored-formats) describes how each format is tested."""
 
 # Each format's name, what it holds, the file that defines it, and its constants there.
 FORMATS = [

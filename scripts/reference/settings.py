@@ -8,25 +8,25 @@ from .source import find
 FILE = "crates/domain/src/model/site/settings.rs"
 
 INTRODUCTION = """\
-Every key of `bessemer cluster settings`. [Running a site](../site.md#settings) explains their precedence over
+Every key of `bessemer cluster settings`. [Running a site](../guides/site.md#settings) explains their precedence over
 configuration files. Lists are separated by commas. A setting's default is always a valid value."""
 
 KINDS = {
     "Boolean": "`true`, `false`",
     "Bucket": "HTTP(S) URL with a bucket",
-    "DeployInterface": "[deploy interface](../deploy-interfaces.md)",
-    "DeployInterfaces": "list of [deploy interfaces](../deploy-interfaces.md)",
-    "DownloadSource": "[download source](../images.md#download-source)",
+    "DeployInterface": "[deploy interface](deploy-interfaces.md)",
+    "DeployInterfaces": "list of [deploy interfaces](deploy-interfaces.md)",
+    "DownloadSource": "[download source](../guides/images.md#download-source)",
     "Driver": "hardware type",
     "EraseLevel": "`clear`, `purge`",
-    "Grants(GrantKind::Interface)": "list of [`PROJECT:INTERFACE`](../security.md#grants)",
-    "Grants(GrantKind::Source)": "list of [`PROJECT:PREFIX`](../security.md#grants)",
-    "Grants(GrantKind::Step)": "list of [`PROJECT:STEP`](../security.md#grants)",
+    "Grants(GrantKind::Interface)": "list of [`PROJECT:INTERFACE`](../guides/security.md#grants)",
+    "Grants(GrantKind::Source)": "list of [`PROJECT:PREFIX`](../guides/security.md#grants)",
+    "Grants(GrantKind::Step)": "list of [`PROJECT:STEP`](../guides/security.md#grants)",
     "KernelArguments": "kernel parameters",
     "Network(NetworkKind::AccessPort)": "`access/native_vlan=N`",
-    "Network(NetworkKind::Interface)": "[network interface](../networks.md)",
+    "Network(NetworkKind::Interface)": "[network interface](../guides/networks.md)",
     "Network(NetworkKind::Name)": "name, address or UUID",
-    "Network(NetworkKind::Switchport)": "[switch port setting](../networks.md#switch-service)",
+    "Network(NetworkKind::Switchport)": "[switch port setting](../guides/networks.md#switch-service)",
     "Network(NetworkKind::Url)": "HTTP(S) URL",
     "Network(NetworkKind::Vlans)": "list of VLANs",
     "Region": "S3 region",

@@ -1,4 +1,4 @@
-"""The procedures of docs/kubernetes.md: Helm, load balancers, and restricted Pod Security."""
+"""The procedures of docs/guides/kubernetes.md: Helm, load balancers, and restricted Pod Security."""
 
 import shutil
 import ssl

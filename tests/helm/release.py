@@ -118,7 +118,7 @@ class Release:
         return ssl.create_default_context(cadata=self.secret("ca")["tls.crt"].decode())
 
     def request(self, method: str, path: str, body: object = None, password: bytes | None = None) -> web.Response:
-        """Calls the REST API as the operator does with the settings of docs/metal3.md."""
+        """Calls the REST API as the operator does with the settings of docs/guides/metal3.md."""
         login = self.secret("rest")
         basic = base64.b64encode(login["username"] + b":" + (password or login["password"])).decode()
         url = f"https://bessemer.{self.namespace}.svc:6380/v1/{path}"

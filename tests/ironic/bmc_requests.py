@@ -1,7 +1,7 @@
 """Counts the Redfish requests that Bessemer and a real Ironic send to manage, provide, deploy and undeploy one node.
 
 A second run of each product times the deployment while every BMC request is delayed. Each run has a new server and a
-new emulator. docs/benchmarks.md has the method.
+new emulator. docs/reference/benchmarks.md has the method.
 """
 
 import argparse

@@ -1,1 +1,1 @@
-"""A model-based test of orders in a changing world. See docs/testing.md."""
+"""A model-based test of orders in a changing world. See docs/contributing/testing.md."""

@@ -1,4 +1,4 @@
-"""A switch service with the plug-in interface of docs/networks.md, and the pitfalls of Ironic's."""
+"""A switch service with the plug-in interface of docs/guides/networks.md, and the pitfalls of Ironic's."""
 
 import json
 import threading

@@ -19,7 +19,7 @@ from testbed.processes import Processes, run
 
 NAMESPACE = "switch"
 CHASSIS_ID = "02:00:00:00:00:01"
-# As in docs/networks.md.
+# As in docs/guides/networks.md.
 MANAGEMENT_ADDRESS = "10.0.0.21"
 SUBNET = "10.77.0.0/24"
 CONDUCTORS = "10.77.0.1"

@@ -1,4 +1,4 @@
-"""Ironic's switch service, with the configuration in docs/networks.md."""
+"""Ironic's switch service, with the configuration in docs/guides/networks.md."""
 
 import base64
 import re
@@ -70,7 +70,7 @@ class SwitchService(Backend):
         return response.json()
 
     def _from_manual(self, first_line: str) -> str:
-        manual = (REPOSITORY / "docs/networks.md").read_text()
+        manual = (REPOSITORY / "docs/guides/networks.md").read_text()
         blocks = re.findall(rf"^    {re.escape(first_line)}\n(?:    .*\n|\n)+", manual, re.MULTILINE)
-        check(len(blocks) == 1, f"docs/networks.md has {len(blocks)} examples that start with {first_line}")
+        check(len(blocks) == 1, f"docs/guides/networks.md has {len(blocks)} examples that start with {first_line}")
         return textwrap.dedent(blocks[0]).replace("/etc/switches", str(self._dir))

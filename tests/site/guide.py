@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from testbed.cluster import REPOSITORY
 
-PAGES = ("getting-started.md", "site.md", "security.md", "backup-and-restore.md")
+PAGES = ("guides/getting-started.md", "guides/site.md", "guides/security.md", "guides/backup-and-restore.md")
 
 
 @dataclass(frozen=True)

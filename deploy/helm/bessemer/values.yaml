@@ -1,4 +1,4 @@
-# See docs/kubernetes.md. You must set image.repository and the addresses under `network`.
+# See docs/guides/kubernetes.md. You must set image.repository and the addresses under `network`.
 
 image:
   # Where you pushed the result of deploy/container/build.
@@ -59,7 +59,7 @@ rest:
   external: false
 
 api:
-  # 1, 3 or 5. Changing it does not change Raft's membership; follow docs/kubernetes.md.
+  # 1, 3 or 5. Changing it does not change Raft's membership; follow docs/guides/kubernetes.md.
   replicas: 3
   # Confirms a change of `replicas`, as in "3-to-5".
   confirmResize: ""

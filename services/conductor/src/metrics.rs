@@ -1,4 +1,4 @@
-//! What this conductor tells monitoring. The list for operators is `docs/metrics.md`.
+//! What this conductor tells monitoring. The list for operators is `docs/reference/metrics.md`.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};

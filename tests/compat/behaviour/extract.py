@@ -37,7 +37,7 @@ def manual_pages(source: Path) -> list[str]:
     pages = re.search(r"(?:GUIDE_PAGES: &\[&str\] = &|for name in )\[(.*?)\]", (source / GUIDE_TEST).read_text(), re.S)
     if not pages:
         raise RuntimeError(f"{GUIDE_TEST} has no list GUIDE_PAGES")
-    return [f"docs/{name}" for name in re.findall(r'([\w-]+\.md)"', pages[1])]
+    return [f"docs/{name}" for name in re.findall(r'([\w/-]+\.md)"', pages[1])]
 
 
 def shell_blocks(page: str, text: str) -> dict[str, dict[str, str]]:

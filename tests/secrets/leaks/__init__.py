@@ -1,1 +1,1 @@
-"""Searches every response, log and support bundle for planted secrets. See docs/testing.md."""
+"""Searches every response, log and support bundle for planted secrets. See docs/contributing/testing.md."""

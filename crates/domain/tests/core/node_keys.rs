@@ -44,7 +44,10 @@ fn page_is_up_to_date() {
         }
     }
     assert_eq!(page.lines().filter(|line| line.starts_with("| `")).count(), KEYS.len());
-    assert_stored(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/node-keys.md"), &page);
+    assert_stored(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/node-keys.md"),
+        &page,
+    );
 }
 
 #[test]

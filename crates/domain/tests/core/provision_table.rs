@@ -32,15 +32,15 @@ fn table() -> String {
     table
 }
 
-/// Renders the transitions as `docs/provision-states.md`.
+/// Renders the transitions as `docs/reference/provision-states.md`.
 fn page() -> String {
     let mut page = String::from(
         "# Provision states\n\n\
          Every state of a node and every move between them, written from the table that decides them. The names are \
          Ironic's. A move is made by a verb of a user, such as `deploy`, or by how the work goes: `done`, `fail`, `wait` (the \
          agent's turn), `resume` (the conductor's turn again), `hold` (a person's turn, which `unhold` ends). `stage` starts \
-         [staging an image](fast-deployments.md#staging), and `revert` ends one that failed or was aborted. \
-         `revert` to `active` is an `abort` after a failure that has [destroyed nothing](safety.md#the-system-on-the-machine).\n\n\
+         [staging an image](../guides/fast-deployments.md#staging), and `revert` ends one that failed or was aborted. \
+         `revert` to `active` is an `abort` after a failure that has [destroyed nothing](../guides/safety.md#the-system-on-the-machine).\n\n\
          ```mermaid\nstateDiagram-v2\n",
     );
     for row in TRANSITIONS {
@@ -79,5 +79,5 @@ fn transitions_match_golden_file() {
 #[test]
 fn documentation_matches_transitions() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
-    assert_stored(&docs.join("provision-states.md"), &page());
+    assert_stored(&docs.join("reference/provision-states.md"), &page());
 }

@@ -1,4 +1,4 @@
-//! Plug-ins: executables in a directory that do steps of their own, and the built-in ones. `docs/step-plugins.md` is their
+//! Plug-ins: executables in a directory that do steps of their own, and the built-in ones. `docs/reference/step-plugins.md` is their
 //! protocol.
 
 mod record;

@@ -1,4 +1,4 @@
-//! What this member tells monitoring. The list for operators is `docs/metrics.md`.
+//! What this member tells monitoring. The list for operators is `docs/reference/metrics.md`.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

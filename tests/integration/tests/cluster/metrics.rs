@@ -22,7 +22,7 @@ fn read(path: &str) -> String {
 
 /// The metrics in the tables of the documentation.
 fn documented() -> BTreeSet<String> {
-    let document = read("docs/metrics.md");
+    let document = read("docs/reference/metrics.md");
     let rows = document.lines().filter_map(|line| line.strip_prefix("| `bessemer_"));
     rows.map(|row| format!("bessemer_{}", row.split('`').next().unwrap())).collect()
 }

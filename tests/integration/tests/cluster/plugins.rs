@@ -126,7 +126,7 @@ async fn until_gone(beginning: &str) {
 
 /// The example of the documentation.
 fn documented_plugin() -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/step-plugins.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/step-plugins.md");
     let page = std::fs::read_to_string(path).unwrap();
     let (_, code) = page.split_once("```sh\n").unwrap();
     code.split_once("```").unwrap().0.to_owned()

@@ -1,7 +1,7 @@
 //! The keys of `driver_info`, `instance_info` and `properties` that have a meaning here or in
 //! Ironic.
 //!
-//! The table is `keys.tsv`. `docs/node-keys.md` is generated from it.
+//! The table is `keys.tsv`. `docs/reference/node-keys.md` is generated from it.
 
 use std::sync::LazyLock;
 

@@ -93,10 +93,10 @@ pub(super) fn of_driver(driver: &str) -> BTreeMap<&'static str, &'static str> {
 mod tests {
     use super::*;
 
-    /// The keys are read by conductors, which a member does not depend on; `docs/bmcs.md` keeps both in step.
+    /// The keys are read by conductors, which a member does not depend on; `docs/guides/bmcs.md` keeps both in step.
     #[test]
     fn bmc_keys_match_the_documentation() {
-        let guide = include_str!("../../../../../docs/bmcs.md");
+        let guide = include_str!("../../../../../docs/guides/bmcs.md");
         for (driver, keys) in [("ipmi", IPMI), ("redfish", REDFISH)] {
             let (_, table) = guide.split_once(&format!("| key of `{driver}` |")).unwrap();
             let rows = table.lines().skip(2).take_while(|row| row.starts_with('|'));

@@ -120,7 +120,7 @@ async fn recorded_bmcs_pass_whatever_they_offer() {
 
     // A BMC that the documentation lists must have the documented result.
     let page = fs::read_to_string(
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/supported-hardware.md"),
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/supported-hardware.md"),
     )
     .unwrap();
     for row in &rows {
