@@ -3,7 +3,7 @@
 
 Refuses to overwrite any file. A part added to a finished release gets its own checksum file.
 Needs cargo, tar, zstd, protoc, libfaketime and the tools that behaviour/run lists. See
-docs/reference/compatibility.md.
+docs/contributing/releases.md.
 """
 
 import argparse

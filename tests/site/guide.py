@@ -10,7 +10,15 @@ from dataclasses import dataclass
 
 from testbed.cluster import REPOSITORY
 
-PAGES = ("guides/getting-started.md", "guides/site.md", "guides/security.md", "guides/backup-and-restore.md")
+PAGES = (
+    "guides/install.md",
+    "guides/getting-started.md",
+    "guides/site.md",
+    "guides/cluster-operations.md",
+    "guides/security.md",
+    "guides/backup-and-restore.md",
+    "guides/upgrading.md",
+)
 
 
 @dataclass(frozen=True)

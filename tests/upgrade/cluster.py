@@ -1,4 +1,4 @@
-"""The operator's actions during an upgrade, as described in docs/guides/cluster-operations.md."""
+"""The operator's actions during an upgrade, as described in docs/guides/upgrading.md."""
 
 from pathlib import Path
 

@@ -51,7 +51,7 @@ def main() -> None:
             summary = f"{len(recording.results)} cases, {'FAILED' if problems else 'ok'}"
             print(f"{recording.target.release} {recording.part}: {summary}", *problems, sep="\n  ")
     if failures:
-        sys.exit(f"{failures} of {len(jobs)} parts differ from their release. See docs/reference/compatibility.md.")
+        sys.exit(f"{failures} of {len(jobs)} parts differ from their release. See docs/contributing/releases.md.")
 
 
 if __name__ == "__main__":
