@@ -106,7 +106,7 @@ fn main() -> Result<()> {
         .concat(),
     )?;
     let mut config = tonic_prost_build::Config::new();
-    // With its full name, a message's descriptor can be found.
+    // Descriptors are looked up by a message's full name.
     config.enable_type_names();
     config.boxed(".bessemer.v1.NodeStatus.operation");
     config.boxed(".bessemer.v1.NodeStatus.system");

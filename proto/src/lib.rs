@@ -9,12 +9,12 @@
     reason = "generated from the .proto files, which carry the documentation"
 )]
 
-/// The public API and the services that conductors, agents and caches speak.
+/// The public API, and the services of conductors, agents and image caches.
 pub mod v1 {
     tonic::include_proto!("bessemer.v1");
 }
 
-/// What members of the Raft group say to each other.
+/// The protocol between Raft members.
 pub mod raft {
     /// Version 1.
     pub mod v1 {
@@ -22,7 +22,7 @@ pub mod raft {
     }
 }
 
-/// The key of the metadata by which a request that is sent again says how long ago it was first sent.
+/// The metadata key in which a retry carries the time since the first attempt.
 pub const REPEAT_METADATA: &str = "x-bessemer-repeat-after-milliseconds";
 
 /// The key of the metadata in which the response to a health check has the server's version.
