@@ -1,4 +1,4 @@
-//! Enrols a simulated machine of `bessemer dev`, deploys an image to it, and tells what happens to it.
+//! Enrols a simulated machine of `bessemer dev`, deploys an image to it, and prints its events.
 //!
 //!     deploy API[,API...] NODE IMAGE        deploy http://127.0.0.1:6385 m1 file:///srv/disk.raw
 
@@ -46,7 +46,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     until(&client, &mut history, name, "active").await
 }
 
-/// Tells the node's events until it has come to a state.
+/// Prints the node's events until it reaches `state`.
 async fn until(
     client: &Client,
     history: &mut (impl Stream<Item = Result<WatchResponse, bessemer_client::Error>> + Unpin),

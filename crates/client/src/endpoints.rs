@@ -6,19 +6,19 @@ use std::time::Duration;
 use bessemer_runtime::tls::Transport;
 use tonic::transport::Channel;
 
-/// A member that does not accept a connection in this time is passed over.
+/// The client fails over if a member does not accept a connection within this time.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A connection is asked for a sign of life this often, and given up when none comes for twice that.
+/// The interval between keepalive pings, and also their timeout.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// An endpoint that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("endpoint{} {reason}", if endpoint.is_empty() { String::new() } else { format!(" `{endpoint}`") })]
 pub struct InvalidEndpoint {
-    /// As it was given.
+    /// The endpoint as it was given.
     pub endpoint: String,
-    /// What is wrong with it; reads on from the endpoint.
+    /// The rest of the message, after the endpoint.
     pub reason: &'static str,
 }
 
@@ -29,7 +29,6 @@ pub(crate) struct Endpoints {
     current: AtomicUsize,
 }
 
-/// A member as it is reached.
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) address: String,
@@ -56,19 +55,19 @@ impl Endpoints {
         &self.members
     }
 
-    /// The place of the member in use.
+    /// The index of the member in use.
     pub(crate) fn current(&self) -> usize {
         self.current.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn member(&self, place: usize) -> &Member {
-        &self.members[place % self.members.len()]
+    pub(crate) fn member(&self, index: usize) -> &Member {
+        &self.members[index % self.members.len()]
     }
 
-    /// Passes on from the member at `failed`. Of several callers that saw it fail, only the first moves.
-    pub(crate) fn leave(&self, failed: usize) {
+    /// Fails over from the member at index `failed`. Concurrent callers advance only once.
+    pub(crate) fn fail_over(&self, failed: usize) {
         let next = (failed + 1) % self.members.len();
-        // Losing the race is as good: another caller has moved on.
+        // If the exchange fails, another caller has already failed over.
         self.current.compare_exchange(failed, next, Ordering::Relaxed, Ordering::Relaxed).ok();
     }
 }
@@ -90,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_endpoint_that_cannot_work_is_named() {
+    fn rejects_invalid_endpoints() {
         for endpoint in ["127.0.0.1:6385", "https://127.0.0.1", "http://", "http://a b"] {
             assert_eq!(
                 Endpoints::new(&[endpoint], &Transport::plain()).unwrap_err().endpoint,
@@ -101,15 +100,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn callers_that_saw_the_same_member_fail_move_one_place_together() {
+    async fn concurrent_failures_advance_one_member() {
         let endpoints =
             Endpoints::new(&["http://a:1", "http://b:1", "http://c:1"], &Transport::plain())
                 .unwrap();
-        endpoints.leave(0);
-        endpoints.leave(0);
+        endpoints.fail_over(0);
+        endpoints.fail_over(0);
         assert_eq!(endpoints.member(endpoints.current()).address, "http://b:1");
-        endpoints.leave(1);
-        endpoints.leave(2);
+        endpoints.fail_over(1);
+        endpoints.fail_over(2);
         assert_eq!(endpoints.current(), 0);
     }
 }

@@ -1,4 +1,4 @@
-//! What a caller is told.
+//! The client's errors.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,24 +9,24 @@ use tonic_types::StatusExt;
 /// A call that did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A member answered, and it will not.
+    /// A member rejected the request.
     #[error("{0}")]
     Refused(Box<Refusal>),
-    /// No member could be made to answer.
+    /// No member served the request before the deadline.
     #[error("no answer to {operation} within {waited:?} from {}; last error: {last}", endpoints.join(", "))]
     Unreachable {
-        /// What was asked.
+        /// The name of the method.
         operation: &'static str,
-        /// Who was asked.
+        /// The endpoints that were tried.
         endpoints: Vec<String>,
-        /// For how long.
+        /// The time spent on all attempts.
         waited: Duration,
-        /// What was said or went wrong last.
+        /// The error of the last attempt.
         last: String,
     },
 }
 
-/// Why a member refuses.
+/// A member's error response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
@@ -34,7 +34,7 @@ pub struct Refusal {
     pub code: Code,
     /// Stable reason of `google.rpc.ErrorInfo`, such as `NODE_NOT_FOUND`; empty when the member gave none.
     pub reason: String,
-    /// For a person.
+    /// A human-readable message. Its wording is not stable.
     pub message: String,
     /// Details for programs: `field`, `value`, `node`, `state`, `allowed`, ...
     pub metadata: BTreeMap<String, String>,
@@ -68,7 +68,7 @@ impl From<Status> for Error {
 const EXTERNAL_REASONS: [&str; 3] =
     ["IMAGE_SOURCE_UNREACHABLE", "IMAGE_SOURCE_CHANGED", "CONSOLE_CLOSED"];
 
-/// Whether another member, or the same one later, may answer the same request.
+/// Whether a retry may succeed, at another member or later.
 pub(crate) fn is_transient(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable => {
@@ -76,9 +76,10 @@ pub(crate) fn is_transient(status: &Status) -> bool {
             info.is_none_or(|info| !EXTERNAL_REASONS.contains(&info.reason.as_str()))
         }
         Code::DeadlineExceeded => true,
-        // What a connection that breaks in the middle looks like. A member's own errors carry their reason.
+        // A broken connection yields these codes. Unlike a member's own errors, it has no
+        // `ErrorInfo`.
         Code::Unknown | Code::Internal | Code::Cancelled => {
-            // A message that cannot be decoded is the same at every member.
+            // A decoding error would recur at every member.
             status.get_details_error_info().is_none()
                 && !status.message().starts_with("failed to decode Protobuf message")
         }
@@ -104,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_keeps_its_reason_and_details() {
+    fn refusal_keeps_reason_and_metadata() {
         let metadata = [("field".to_owned(), "name".to_owned())];
         let details = ErrorDetails::with_error_info("INVALID_FIELD", "bessemer", metadata);
         let status = Status::with_error_details(Code::InvalidArgument, "name is wrong", details);
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_connection_is_transient_and_a_defect_is_not() {
+    fn retries_broken_connection_but_not_server_defect() {
         assert!(is_transient(&Status::unknown("transport error")));
         let details = ErrorDetails::with_error_info("STORAGE_FAILED", "bessemer", []);
         assert!(!is_transient(&Status::with_error_details(Code::Internal, "damaged", details)));

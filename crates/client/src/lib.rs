@@ -1,7 +1,8 @@
-//! Typed gRPC client of the API: any member will do, and the one that stops answering is left for another.
+//! A typed gRPC client for Bessemer's API, with automatic failover between members.
 //!
-//! Every call is repeated, the same request with the same command id, until a member answers it or the client's
-//! deadline passes; so a change of leader or the loss of a member is a delay and not an error. Streams resume.
+//! Calls are retried with the same command id until a member responds or the client's deadline
+//! passes. A leader change or a failed member therefore causes a delay and no error. Watches resume
+//! automatically.
 
 mod console;
 mod endpoints;
@@ -31,11 +32,10 @@ pub use wait::{WaitError, WaitOptions};
 
 use crate::endpoints::Endpoints;
 
-/// How long a call is repeated before the caller is told that the cluster cannot be reached: several elections, and
-/// time for a member to be restarted.
+/// The default retry deadline. It covers several elections, or the restart of a member.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
 
-/// Name of the metadata that says who asks.
+/// The metadata key of the caller's self-declared name.
 const ACTOR_METADATA: &str = "x-bessemer-actor";
 
 /// A client of the API. Clones share its connections.
@@ -49,19 +49,19 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of the members at `endpoints`, such as `http://10.0.0.1:6385`. Connects when it is first used, so it
-    /// must be made within a Tokio runtime.
+    /// Creates a plaintext client for the members at `endpoints`, such as `http://10.0.0.1:6385`.
+    /// It connects lazily, and must be created within a Tokio runtime.
     ///
     /// # Errors
-    /// [`InvalidEndpoint`] when there is none, or one is not an `http` URL.
+    /// [`InvalidEndpoint`] if the list is empty, or an entry is not an `http` URL.
     pub fn new<T: AsRef<str>>(endpoints: &[T]) -> Result<Self, InvalidEndpoint> {
         Self::over(&Transport::plain(), endpoints)
     }
 
-    /// The same by TLS, if that is what the transport is; the URLs say so too.
+    /// Like [`Self::new`], over the given transport. A TLS transport needs `https` URLs.
     ///
     /// # Errors
-    /// [`InvalidEndpoint`] when there is none, or one has another scheme than the transport.
+    /// [`InvalidEndpoint`] if the list is empty, or a URL's scheme does not match the transport.
     pub fn over<T: AsRef<str>>(
         transport: &Transport,
         endpoints: &[T],
@@ -75,7 +75,8 @@ impl Client {
         })
     }
 
-    /// The same connections, on behalf of `actor`. Characters that a header cannot hold become `?`.
+    /// Sets the caller's name, which a cluster without authentication records in events. Characters
+    /// other than printable ASCII become `?`.
     #[must_use]
     pub fn with_actor(mut self, actor: &str) -> Self {
         let plain: String =
@@ -84,7 +85,7 @@ impl Client {
         self
     }
 
-    /// The same connections; every call shows the token. None when it holds what a header cannot.
+    /// Sends a bearer token with every call. Returns `None` if it is not a valid header value.
     #[must_use]
     pub fn with_token(mut self, token: &str) -> Option<Self> {
         let mut value = MetadataValue::try_from(format!("Bearer {token}")).ok()?;
@@ -93,15 +94,15 @@ impl Client {
         Some(self)
     }
 
-    /// The same connections; calls are retried for `deadline`, which is 30 seconds unless set.
-    /// Each member is tried once even if that takes longer.
+    /// Sets the time for which calls are retried; the default is 30 seconds. Each member is tried
+    /// once even if that takes longer.
     #[must_use]
     pub const fn with_deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
     }
 
-    /// The same connections; members of any other cluster count as unreachable.
+    /// Restricts the client to one cluster. Members of any other count as unreachable.
     #[must_use]
     pub fn with_cluster_id(mut self, cluster_id: uuid::Uuid) -> Self {
         self.cluster_id = cluster_id.to_string().parse().ok();

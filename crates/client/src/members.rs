@@ -1,4 +1,4 @@
-//! What is sent to every member, and not to any.
+//! Requests that are broadcast to all members.
 
 use std::time::Duration;
 
@@ -10,12 +10,13 @@ use tokio::time::timeout;
 use crate::rpc::service;
 use crate::{Client, Error};
 
-/// A heartbeat that takes longer is late for the lease it is to keep.
+/// A slower heartbeat would be too late to renew its lease.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Sends a heartbeat to every member at once: each keeps its own count, and any may lead next. Never repeated, as
-    /// the next one follows soon. One answer for each endpoint, in the order they were given.
+    /// Sends a heartbeat to all members concurrently, because each tracks leases and may become
+    /// leader. It is not retried, since the next follows soon. Returns one result for each
+    /// endpoint, in order.
     pub async fn heartbeat(
         &self,
         request: v1::HeartbeatRequest,

@@ -1,4 +1,4 @@
-//! Asking again: one member after the other, then after a pause.
+//! Retries: each member is tried in turn, with backoff between rounds.
 
 use std::future::Future;
 use std::time::Duration;
@@ -13,17 +13,18 @@ use tonic_types::StatusExt;
 use crate::error::is_transient;
 use crate::{Client, Error};
 
-/// How long one member is waited for. Longer than an election, so that a member that waits for one can still answer.
+/// The timeout of one attempt. Longer than an election, so that a member can wait for one and still
+/// respond.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The same for RPCs that wait for BMCs, or work through the whole fleet.
 const SLOW_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// First pause once every member was tried, and the one that pauses grow to.
+/// The bounds of the backoff between rounds.
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// One call's attempts: which member is next, and until when.
+/// The retry state of one call.
 #[derive(Debug)]
 pub(crate) struct Attempts {
     operation: &'static str,
@@ -42,14 +43,15 @@ impl Attempts {
         }
     }
 
-    /// Forgets the failures: the deadline counts from now.
+    /// Resets the backoff and the deadline.
     pub(crate) fn succeeded(&mut self) {
         self.started = Instant::now();
         self.failures = 0;
         self.backoff.reset();
     }
 
-    /// Has every attempt but the first say how long ago that was, so that it is refused rather than done twice.
+    /// Adds the time since the first attempt to a retry, so that the server can refuse a late one
+    /// instead of executing it twice.
     fn marked<Q>(&self, mut request: Request<Q>) -> Request<Q> {
         if self.failures > 0 {
             let milliseconds = self.started.elapsed().as_micros().div_ceil(1000);
@@ -59,38 +61,38 @@ impl Attempts {
         request
     }
 
-    /// Passes on from the member at `place`, after a pause if all were tried.
+    /// Fails over from the member at `index`, and backs off after a full round.
     ///
     /// # Errors
-    /// What to tell the caller, when it will not get better or the deadline has passed.
+    /// The call's final error, if the failure is permanent or the deadline has passed.
     pub(crate) async fn failed(
         &mut self,
         client: &Client,
-        place: usize,
+        index: usize,
         status: Status,
     ) -> Result<(), Error> {
-        // Who asked too much is told when to come back.
-        let told = status.get_details_retry_info().and_then(|info| info.retry_delay);
-        if told.is_none() && !is_transient(&status) {
+        // A rate-limited response carries the delay for the retry.
+        let server_delay = status.get_details_retry_info().and_then(|info| info.retry_delay);
+        if server_delay.is_none() && !is_transient(&status) {
             return Err(status.into());
         }
         self.failures += 1;
         let members = client.endpoints.all();
-        client.endpoints.leave(place);
+        client.endpoints.fail_over(index);
         let waited = self.started.elapsed();
         let tried_all = self.failures.is_multiple_of(members.len());
         let pause = if tried_all { self.backoff.next_delay() } else { Duration::ZERO };
-        let pause = told.map_or(pause, |told| told.max(pause));
+        let pause = server_delay.map_or(pause, |server_delay| server_delay.max(pause));
         tracing::debug!(
             operation = self.operation,
-            endpoint = client.endpoints.member(place).address,
+            endpoint = client.endpoints.member(index).address,
             error = status.message(),
             "asking again"
         );
         // A member without a leader can use up the deadline while the others have a quorum.
-        let may_give_up = told.is_some() || self.failures >= members.len();
+        let may_give_up = server_delay.is_some() || self.failures >= members.len();
         if may_give_up && waited + pause >= client.deadline {
-            if told.is_some() {
+            if server_delay.is_some() {
                 return Err(status.into());
             }
             return Err(Error::Unreachable {
@@ -106,7 +108,7 @@ impl Attempts {
 }
 
 impl Client {
-    /// Makes the same request of one member after the other until one answers it.
+    /// Makes a call, with failover and retries.
     pub(crate) async fn call<Q, A, F, Fut>(
         &self,
         operation: &'static str,
@@ -122,8 +124,8 @@ impl Client {
         let limit =
             if SLOW_METHODS.contains(&operation) { SLOW_ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT };
         loop {
-            let place = self.endpoints.current();
-            let channel = self.endpoints.member(place).channel.clone();
+            let index = self.endpoints.current();
+            let channel = self.endpoints.member(index).channel.clone();
             // Boxed, because it would add kilobytes to the future of every caller.
             let answer = Box::pin(call(channel, attempts.marked(self.request(message.clone()))));
             let status = match timeout(limit, answer).await {
@@ -131,7 +133,7 @@ impl Client {
                 Ok(Err(status)) => status,
                 Err(_elapsed) => Status::deadline_exceeded(format!("no answer within {limit:?}")),
             };
-            attempts.failed(self, place, status).await?;
+            attempts.failed(self, index, status).await?;
         }
     }
 }
@@ -141,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_attempt_but_the_first_says_how_late_it_is() {
+    fn retries_carry_elapsed_time() {
         let started = Instant::now() - Duration::from_secs(7);
         let said = |failures| {
             let request =

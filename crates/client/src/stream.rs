@@ -1,4 +1,4 @@
-//! Streams that go on at another member where the one before broke off.
+//! Streams that resume at another member after a failure.
 
 use bessemer_proto::v1;
 use bessemer_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -20,16 +20,16 @@ use crate::{Client, Error};
 
 type Opened<A> = BoxFuture<'static, Result<Response<Streaming<A>>, Status>>;
 
-/// A stream and what it takes to open it again.
+/// A stream, and the state that is needed to reopen it.
 struct Resuming<Q, A> {
     client: Client,
     attempts: Attempts,
-    /// Asks for what is still to come.
+    /// The request for the rest of the stream.
     request: Q,
     open: fn(Channel, Request<Q>) -> Opened<A>,
     /// Moves the request past a message.
     advance: fn(&mut Q, &A),
-    /// Whether the server may end it; otherwise its end is a break.
+    /// If set, the end of the stream counts as a transient failure.
     endless: bool,
     stream: Option<(usize, Streaming<A>)>,
 }
@@ -38,15 +38,15 @@ impl<Q: Clone, A> Resuming<Q, A> {
     /// The next message; none at the end.
     async fn next(&mut self) -> Result<Option<A>, Error> {
         loop {
-            let place = self.client.endpoints.current();
-            // It has delivered something, and then may have had nothing to tell for long.
+            let index = self.client.endpoints.current();
+            // An open stream has delivered a message, and may have been idle for a long time since.
             let was_good = self.stream.is_some();
-            let (place, mut stream) = match self.stream.take() {
+            let (index, mut stream) = match self.stream.take() {
                 Some(open) => open,
-                None => match self.open_at(place).await {
-                    Ok(stream) => (place, stream),
+                None => match self.open_at(index).await {
+                    Ok(stream) => (index, stream),
                     Err(status) => {
-                        self.attempts.failed(&self.client, place, status).await?;
+                        self.attempts.failed(&self.client, index, status).await?;
                         continue;
                     }
                 },
@@ -55,7 +55,7 @@ impl<Q: Clone, A> Resuming<Q, A> {
                 Ok(Some(message)) => {
                     (self.advance)(&mut self.request, &message);
                     self.attempts.succeeded();
-                    self.stream = Some((place, stream));
+                    self.stream = Some((index, stream));
                     return Ok(Some(message));
                 }
                 Ok(None) if !self.endless => return Ok(None),
@@ -65,12 +65,12 @@ impl<Q: Clone, A> Resuming<Q, A> {
             if was_good {
                 self.attempts.succeeded();
             }
-            self.attempts.failed(&self.client, place, status).await?;
+            self.attempts.failed(&self.client, index, status).await?;
         }
     }
 
-    async fn open_at(&self, place: usize) -> Result<Streaming<A>, Status> {
-        let channel = self.client.endpoints.member(place).channel.clone();
+    async fn open_at(&self, index: usize) -> Result<Streaming<A>, Status> {
+        let channel = self.client.endpoints.member(index).channel.clone();
         let request = self.client.request(self.request.clone());
         Ok((self.open)(channel, request).await?.into_inner())
     }
@@ -87,10 +87,10 @@ where
 }
 
 impl Client {
-    /// Events after a revision, for ever; no event is left out or comes twice, whichever members are lost meanwhile.
-    /// Ends with an error only when the request is refused or no member answers within the deadline.
+    /// Streams the events after a revision, without gaps or duplicates across member failures. Ends
+    /// with an error only if the request is refused or no member responds within the deadline.
     ///
-    /// A filter names a node by its UUID: what a name means is asked anew whenever the stream is opened again.
+    /// Filter nodes by UUID: a name is resolved again on every reconnect.
     pub fn watch(
         &self,
         request: v1::WatchRequest,
@@ -176,7 +176,8 @@ impl Client {
         })
     }
 
-    /// The preparation of an image: progress, then the image. Asked again, it joins the preparation in progress.
+    /// Prepares an image, and streams progress followed by the image. A retry joins the running
+    /// preparation.
     pub fn prepare_image(
         &self,
         request: v1::PrepareImageRequest,
@@ -196,8 +197,8 @@ impl Client {
         })
     }
 
-    /// The check of an image: progress, and a last message with the image for each cache that holds it. Asked again, it
-    /// begins anew.
+    /// Verifies an image. Streams progress, and a final message with the image for each cache that
+    /// holds it. A retry starts over.
     pub fn verify_image(
         &self,
         request: v1::VerifyImageRequest,
@@ -217,10 +218,10 @@ impl Client {
         })
     }
 
-    /// The bytes of a backup, from one member. A stream that breaks must be begun anew.
+    /// Streams a backup from one member. If the stream breaks, the caller must start over.
     ///
     /// # Errors
-    /// [`Error`] when it was refused, or no member answered in time.
+    /// [`Error`] if the request is refused, or no member responds in time.
     pub async fn backup(
         &self,
         request: v1::BackupRequest,

@@ -2,17 +2,17 @@
 
 use bessemer_proto::v1::{Node, NodeStatus, Operation, PowerState};
 
-/// What is waited for.
+/// The condition to wait for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Goal {
-    /// Rest in this provision state.
+    /// The node is stable in this provision state.
     State(&'static str),
-    /// Rest in whatever state; the work was to be stopped.
+    /// The node is in any stable state, as after an abort.
     Rest,
-    /// Power in this state, by a change that succeeded.
+    /// A power change has succeeded, and left this state.
     Power(PowerState),
-    /// Indicator, virtual media and boot settings as they were requested.
+    /// The requested indicator, virtual media and boot settings are applied.
     Managed,
     /// Back in `available` after staging, without an error.
     Staged,
@@ -26,20 +26,20 @@ const POWER_FAULTS: [&str; 2] = ["power failure", "rescue abort failure"];
 /// The states in which a cleaning ends that does not lead into its deployment.
 const UNCLEANED_STATES: [&str; 3] = ["clean failed", "manageable", "available"];
 
-/// Where the node stands towards a goal.
+/// A node's progress towards a [`Goal`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Verdict {
-    /// On its way.
+    /// The work is in progress.
     Pending,
-    /// There.
+    /// The goal is reached.
     Reached,
     /// The work has ended without reaching the goal, with this error.
     Failed(String),
 }
 
 impl Goal {
-    /// What the work in progress is to come to; where there is none, the node rests already.
+    /// The goal that the node's target state implies, or else [`Self::Rest`].
     #[must_use]
     pub fn of(node: &Node) -> Self {
         match node.status.as_ref().map(|status| status.target_provision_state.as_str()) {
@@ -144,7 +144,7 @@ impl Goal {
     }
 }
 
-/// A reboot that failed leaves the power on, as asked: only the fault tells.
+/// A failed reboot can leave the power on as requested, so check the fault too.
 fn power_failed(status: &NodeStatus, goal: PowerState) -> bool {
     status.power_state() != goal || POWER_FAULTS.contains(&status.fault.as_str())
 }
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_on_its_way_is_waited_for_whatever_it_said_before() {
+    fn transition_is_pending_despite_earlier_error() {
         let goal = Goal::State("active");
         assert_eq!(goal.verdict(&node("deploying", "active", "")), Verdict::Pending);
         assert_eq!(goal.verdict(&node("wait call-back", "active", "old")), Verdict::Pending);
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_state_asked_for_is_the_goal() {
+    fn reaches_goal_in_requested_state() {
         assert_eq!(Goal::State("active").verdict(&node("active", "", "")), Verdict::Reached);
         assert_eq!(Goal::Rest.verdict(&node("deploy failed", "", "stopped")), Verdict::Reached);
     }
@@ -206,13 +206,13 @@ mod tests {
     }
 
     #[test]
-    fn work_in_progress_has_a_goal_and_rest_has_none() {
+    fn derives_goal_from_target_state() {
         assert_eq!(Goal::of(&node("servicing", "active", "")), Goal::State("active"));
         assert_eq!(Goal::of(&node("service failed", "", "stopped")), Goal::Rest);
     }
 
     #[test]
-    fn another_resting_state_is_a_failure_with_its_reason() {
+    fn fails_with_reason_in_other_stable_state() {
         let goal = Goal::State("active");
         let verdict = goal.verdict(&node("deploy failed", "", "checksum is wrong"));
         assert_eq!(message(verdict), "checksum is wrong");
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn power_is_reached_when_nothing_is_asked_of_it_any_more() {
+    fn reaches_power_goal_once_target_is_cleared() {
         let mut node = node("active", "", "old");
         assert_eq!(Goal::Power(PowerState::On).verdict(&node), Verdict::Reached);
         assert_eq!(message(Goal::Power(PowerState::Off).verdict(&node)), "old");
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reboot_that_failed_is_told_by_its_fault() {
+    fn detects_failed_reboot_by_fault() {
         let mut node = node("active", "", "no answer");
         node.status.as_mut().unwrap().fault = "power failure".into();
         assert_eq!(message(Goal::Power(PowerState::On).verdict(&node)), "no answer");
