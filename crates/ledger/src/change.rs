@@ -1,4 +1,4 @@
-//! Changes of who takes part: what can be asked, and the rules that need nothing but the group as it is.
+//! Membership changes, and their validation against the current membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,40 +7,32 @@ use serde::{Deserialize, Serialize};
 
 use crate::MemberId;
 
-/// A change of who takes part. Asked again, it finds done what was done.
+/// An idempotent change of the membership or the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Change {
-    /// A new member gets the log and does not vote.
+    /// Adds a member that replicates the log but does not vote.
     AddLearner {
-        /// Its id.
         id: MemberId,
         /// `host:port` of its listener.
         address: String,
     },
-    /// A learner that holds the log votes from now on.
-    Promote {
-        /// Which.
-        id: MemberId,
-    },
-    /// A member takes part no more. A leader hands over first.
+    /// Promotes a learner that has caught up to a voter.
+    Promote { id: MemberId },
+    /// Removes a member. A leader first transfers leadership.
     Remove {
-        /// Which.
         id: MemberId,
-        /// Also if too few of the others are known to be up.
+        /// Skips the check that the remaining voters have a quorum.
         force: bool,
     },
-    /// Another voter leads.
-    TransferLeader {
-        /// Which.
-        id: MemberId,
-    },
+    /// Transfers leadership to another voter.
+    TransferLeader { id: MemberId },
 }
 
-/// What became of a change.
+/// The result of a [`Change`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changed {
-    /// Whether anything had to be done.
+    /// False if the change was already in effect.
     pub changed: bool,
     /// The log entry that holds it, if this call wrote one.
     pub log_index: Option<u64>,
@@ -50,65 +42,46 @@ impl Changed {
     pub(crate) const NOTHING: Self = Self { changed: false, log_index: None };
 }
 
-/// A change was refused, or did not come about in time.
+/// A change was refused or timed out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum ChangeError {
     /// No such member.
     #[error("no member {id}; the members are {}", list(members))]
-    Unknown {
-        /// Which was named.
-        id: MemberId,
-        /// Those there are.
-        members: Vec<MemberId>,
-    },
-    /// The address is not one.
+    Unknown { id: MemberId, members: Vec<MemberId> },
     #[error("member address `{address}` is not of the form HOST:PORT")]
-    Address {
-        /// As given.
-        address: String,
-    },
+    Address { address: String },
     /// The id or the address belongs to a member already.
     #[error(
         "member {holder} has address {held}, {given} was given; \
          remove member {holder} first, or add the new one under another id and address"
     )]
     Taken {
-        /// Whose it is.
+        /// The conflicting member.
         holder: MemberId,
-        /// The address it has.
         held: String,
         /// The member and address that were to be added.
         given: String,
     },
-    /// A learner cannot do what was asked.
+    /// The change requires a voter.
     #[error("member {id} is a learner; promote it first")]
-    Learner {
-        /// Which.
-        id: MemberId,
-    },
-    /// The member does not hold the log yet.
+    Learner { id: MemberId },
+    /// The member has not caught up with the log.
     #[error(
         "member {id} is not ready after {waited:?}: {}; retry when it has caught up",
         behind(*up, *lag)
     )]
     Behind {
-        /// Which.
         id: MemberId,
-        /// Whether it answers the leader.
+        /// Whether it responds to the leader.
         up: bool,
-        /// Log entries that it lacks, if anything is known of it.
+        /// The number of log entries that it lacks, if known.
         lag: Option<u64>,
-        /// How long it was waited for.
         waited: Duration,
     },
-    /// Without it there is no cluster.
     #[error("member {id} is the last voter and cannot be removed")]
-    LastVoter {
-        /// Which.
-        id: MemberId,
-    },
-    /// The voters after the change could not decide anything.
+    LastVoter { id: MemberId },
+    /// The voters would have no quorum after the change.
     #[error(
         "of the voters after the change, {}, {needed} are needed and only {} answer; \
          start {} again, or remove those that are gone first",
@@ -119,29 +92,20 @@ pub enum ChangeError {
     Quorum {
         /// The voters after the change.
         voters: Vec<MemberId>,
-        /// Those of them that answer the leader.
+        /// The voters that respond to the leader.
         up: Vec<MemberId>,
-        /// Those of them that do not.
         down: Vec<MemberId>,
-        /// How many are needed.
+        /// The size of a quorum.
         needed: usize,
     },
-    /// It may still come about; a repeat is safe.
+    /// The change may still take effect. A retry is safe.
     #[error(
         "not done within {waited:?}: waiting for {waits_for}; it may still complete, and a retry is safe"
     )]
-    TimedOut {
-        /// How long it was tried.
-        waited: Duration,
-        /// What it waited for last.
-        waits_for: String,
-    },
-    /// The member that was asked has stopped.
+    TimedOut { waited: Duration, waits_for: String },
+    /// This member has failed or was shut down.
     #[error("this member has stopped: {reason}")]
-    Stopped {
-        /// Why.
-        reason: String,
-    },
+    Stopped { reason: String },
 }
 
 fn list(members: &[MemberId]) -> String {
@@ -163,7 +127,7 @@ fn behind(up: bool, lag: Option<u64>) -> String {
     }
 }
 
-/// Who takes part.
+/// A Raft membership.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Group {
     pub(crate) voters: BTreeSet<MemberId>,
@@ -172,7 +136,7 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// The group after a change of it; none when it is so already.
+    /// The membership after `change`; `None` if it stays the same.
     pub(crate) fn after(&self, change: &Change) -> Result<Option<Self>, ChangeError> {
         let mut group = self.clone();
         match change {
@@ -220,7 +184,7 @@ impl Group {
         Err(ChangeError::Unknown { id, members: self.addresses.keys().copied().collect() })
     }
 
-    /// Whether so many of its voters are up that it can decide.
+    /// Fails unless a quorum of the voters is in `up`.
     pub(crate) fn check_quorum(&self, up: &BTreeSet<MemberId>) -> Result<(), ChangeError> {
         let needed = self.voters.len() / 2 + 1;
         let (up, down): (Vec<_>, Vec<_>) = self.voters.iter().partition(|voter| up.contains(voter));
@@ -278,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_lead_from_group_to_group() {
+    fn applies_membership_changes() {
         let three = group(&[1, 2, 3], &[]);
         let cases = [
             (add(4, "h4:1"), Some(group(&[1, 2, 3], &[4]))),
@@ -297,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_with_a_name() {
+    fn rejects_invalid_changes() {
         let group = group(&[1, 2], &[3]);
         let refused = |change: Change| group.after(&change).unwrap_err().to_string();
         assert!(refused(add(2, "h9:1")).contains("member 2 has address h2:1"));
@@ -315,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_can_decide_with_a_majority() {
+    fn quorum_needs_majority_of_voters() {
         let cases: [(&[u64], &[u64], bool); 7] = [
             (&[1], &[1], true),
             (&[1, 2], &[1], false),

@@ -1,4 +1,4 @@
-//! What a member is told when it opens its ledger.
+//! The configuration of a member's ledger.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,48 +14,47 @@ use crate::{MemberId, OpenError};
 /// Entries in one message to a peer; the bound on their bytes is reached first.
 const ENTRIES_IN_MESSAGE_MAX: u64 = 1024;
 
-/// A peer that cannot be reached is tried again after these times.
+/// The backoff for an unreachable peer.
 const BACKOFF: &str = "50ms 100ms ...1s";
 
-/// The log before a snapshot is dropped in steps of so many entries.
+/// The batch size for purging the log before a snapshot.
 const PURGE_ENTRIES: u64 = 1024;
 
 /// A leader is gone when nothing was heard for so many of the longest election timeouts.
 const SILENT_TIMEOUTS: u32 = 4;
 
-/// How a member takes part. [`Config::new`] gives the defaults.
+/// A member's ledger settings. [`Config::new`] gives the defaults.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// This member.
     pub member_id: MemberId,
-    /// Where its log, events and snapshots are. Created if absent; one process may use it at a time.
+    /// Holds the log, events and snapshots. Created if absent; one process may use it at a time.
     pub data_dir: PathBuf,
-    /// Members and their gRPC addresses (`host:port`), this one among them. A member without data asks them whether there
-    /// is a cluster; if all of them are new, they are the first voters of one. Afterwards the log says who is a member.
+    /// The gRPC addresses (`host:port`) of the initial members, including this one. A member
+    /// without data queries them for an existing cluster. If all are new, they bootstrap one as its
+    /// voters. Afterwards the membership comes from the log.
     pub members: BTreeMap<MemberId, String>,
-    /// How often a leader says that it is there.
+    /// The interval between the leader's heartbeats.
     pub heartbeat_interval: Duration,
-    /// How long a member without a word from a leader waits before it stands for election: drawn at random from this
-    /// range. A leader's lease lasts as long as the range's end.
+    /// The range of the randomized election timeout. Its end is also the leader's lease.
     pub election_timeout: Range<Duration>,
-    /// A snapshot is taken, and the log before it dropped, after so many log entries.
+    /// The number of log entries between snapshots. A snapshot lets the earlier log be purged.
     pub snapshot_every_entries: u64,
     /// Entries kept behind a snapshot, so that a member that was away briefly needs no snapshot.
     pub keep_entries: u64,
-    /// How long commands are retried over changes of leader before the caller is told.
+    /// The time for which a proposal is retried across leader changes.
     pub propose_timeout: Duration,
     /// How long a linearizable read waits for a leader to confirm it.
     pub read_timeout: Duration,
     /// Memory that the event store may use for its cache.
     pub cache_bytes: u64,
-    /// A file of events takes no more from this length on. They are dropped file by file.
+    /// The size at which a new event file starts. Retention drops whole files.
     pub event_file_bytes: u64,
-    /// How other members are spoken to. In the clear unless set.
+    /// The transport to other members. Plaintext by default.
     pub transport: Transport,
 }
 
 impl Config {
-    /// The defaults: a lost leader is replaced within 1.5 s, and a stall of 400 ms costs no leader its place.
+    /// With the defaults, failover takes at most 1.5 s, and a leader survives a stall of 400 ms.
     #[must_use]
     pub fn new(
         member_id: MemberId,
@@ -78,7 +77,7 @@ impl Config {
         }
     }
 
-    /// Whether the parts fit together.
+    /// Validates the configuration.
     pub(crate) fn check(&self) -> Result<(), OpenError> {
         let refuse = |reason: String| Err(OpenError::Config { reason });
         if !self.members.contains_key(&self.member_id) {
@@ -99,12 +98,12 @@ impl Config {
         Ok(())
     }
 
-    /// How long a leader may be silent, to those who follow it, or they to it, before it counts as gone.
+    /// The time without contact between a leader and its followers after which it counts as lost.
     pub(crate) fn silence_max(&self) -> Duration {
         self.election_timeout.end * SILENT_TIMEOUTS
     }
 
-    /// The same in openraft's words.
+    /// Converts to openraft's configuration.
     pub(crate) fn raft(&self) -> Result<Arc<openraft::Config>, OpenError> {
         let milliseconds =
             |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
@@ -123,9 +122,9 @@ impl Config {
             // A member that was cut off does not disturb the others when it comes back.
             enable_pre_vote: Some(true),
 
-            // A restarted leader asks for votes like everybody else.
+            // A restarted leader must win a new election.
             enable_leader_restore: Some(false),
-            // A learner may come back with an empty disk. A voter may not: it is not admitted then.
+            // A learner may return with an empty disk. A voter in that state is not admitted.
             allow_log_reversion: Some(true),
             ..openraft::Config::default()
         };

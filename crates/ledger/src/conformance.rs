@@ -1,4 +1,4 @@
-//! openraft's own suite for stores, on the real ones.
+//! Runs openraft's storage test suite against the on-disk stores.
 
 use std::sync::Arc;
 
@@ -28,6 +28,6 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for OnDisk {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_stores_pass_openrafts_suite() {
+async fn passes_openraft_storage_suite() {
     Suite::test_all(OnDisk).await.unwrap();
 }

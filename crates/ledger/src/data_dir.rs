@@ -1,25 +1,25 @@
-//! A member's data directory: who may look into it, and whether it is whole.
+//! The permissions and completeness of a member's data directory.
 
 use std::fs::{self, DirBuilder, Metadata};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, lchown};
 use std::path::Path;
 
-/// In the directory while a backup is restored into it. Not beside it: where a file system is mounted, nothing can be
-/// renamed to.
+/// The staging directory of a restore. It is inside the data directory, which may be a mount point
+/// and so cannot be the target of a rename.
 pub(crate) const RESTORING: &str = ".restoring";
 
-/// Makes the directory if there is none. It holds secrets, so nobody else may look into it.
+/// Creates the directory if it is missing, with mode 0700 because it holds secrets.
 pub(crate) fn create(dir: &Path) -> io::Result<()> {
-    // What is above it is not for this member alone.
+    // Parent directories may be shared, so they get the default mode.
     if let Some(above) = dir.parent() {
         fs::create_dir_all(above)?;
     }
     DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
-/// Gives what is in `dir` to `owner`'s owner, who runs the member: root restores for a service that is not root. Who may give
-/// nothing away runs it himself.
+/// Recursively gives the contents of `dir` to the owner of `owner`, so that root can restore for an
+/// unprivileged service. A user who may not `chown` is assumed to run the member.
 pub(crate) fn give_to_owner(dir: &Path, owner: &Metadata) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -36,7 +36,7 @@ pub(crate) fn give_to_owner(dir: &Path, owner: &Metadata) -> io::Result<()> {
     Ok(())
 }
 
-/// Refuses a directory that a backup was not restored into to the end.
+/// Rejects a directory with an unfinished restore.
 pub(crate) fn check_whole(dir: &Path) -> io::Result<()> {
     if dir.join(RESTORING).exists() {
         return Err(io::Error::other(
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_directory_that_is_made_is_closed_to_others() {
+    fn create_restricts_only_new_directories() {
         let mode = |dir: &Path| fs::metadata(dir).unwrap().permissions().mode() & 0o777;
         let root = tempfile::tempdir().unwrap();
         let (above, dir) = (root.path().join("above"), root.path().join("above").join("data"));

@@ -1,4 +1,5 @@
-//! What a log entry carries: commands, encoded once where they are proposed, and decoded once by each member that did not.
+//! The payload of a log entry. Commands are encoded once by the proposing member, and decoded once
+//! by each other member.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, io};
@@ -14,16 +15,16 @@ const COMPRESSED: u8 = 2;
 /// From this length on a batch is compressed. Shorter ones would save the disk a page at most.
 const COMPRESSED_FROM_BYTES: usize = 8 << 10;
 
-/// Commands repeat each other's words, which zstd's fastest ordinary level finds.
+/// Commands are repetitive, so zstd's fastest regular level is enough.
 const COMPRESSION_LEVEL: i32 = 1;
 
-/// Most that is unpacked: four times the largest proposal.
+/// The limit on decompressed size: four times the largest proposal.
 const PLAIN_BYTES_MAX: u64 = 16 << 20;
 
 /// Bytes before each command: its length.
 const LENGTH_BYTES: usize = 4;
 
-/// A command that can be read, and its bytes.
+/// A command and its JSON encoding.
 #[derive(Debug, Clone)]
 pub(crate) struct Encoded {
     command: Arc<Command>,
@@ -31,7 +32,6 @@ pub(crate) struct Encoded {
 }
 
 impl Encoded {
-    /// Encodes a command.
     pub(crate) fn new(command: Command) -> Self {
         let json = serde_json::to_vec(&command)
             .expect("commands hold only strings, numbers and string-keyed maps");
@@ -43,7 +43,7 @@ impl Encoded {
         Ok(Self { command: decode(&json)?, json })
     }
 
-    /// Has it say that it was sent before.
+    /// Marks the command as a retry.
     pub(crate) fn mark_repeat(&mut self) {
         if self.command.first_sent_at.is_none() {
             let first_sent_at = Some(self.command.at);
@@ -55,9 +55,9 @@ impl Encoded {
         &self.json
     }
 
-    /// Whether objects and lists are nested deeper in it than this.
+    /// Whether the JSON is nested deeper than `levels_max`.
     pub(crate) fn is_deeper_than(&self, levels_max: usize) -> bool {
-        // Most have not even so many brackets, and to count them is quick: in sums of one byte, many are counted at once.
+        // Fast path: most commands have fewer brackets than the limit. Sums of `u8` vectorize.
         let count =
             |part: &[u8]| part.iter().map(|byte| u8::from(matches!(byte, b'{' | b'['))).sum::<u8>();
         let brackets: usize = self.json.chunks(128).map(|part| usize::from(count(part))).sum();
@@ -87,13 +87,13 @@ fn decode(json: &[u8]) -> Result<Arc<Command>, serde_json::Error> {
     Command::decode(json).map(Arc::new)
 }
 
-/// Commands as they stand in the log: a format byte, then each command's length (u32, big endian) and JSON. In
-/// format [`COMPRESSED`], all that follows the format byte is in one zstd frame.
+/// Commands as stored in the log: a format byte, then each command's length (u32, big endian) and
+/// JSON. In format [`COMPRESSED`], everything after the format byte is one zstd frame.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Batch {
     bytes: Bytes,
-    /// The same, until they are applied, on the member that packed them.
+    /// The decoded commands, which the packing member caches until it applies them.
     #[serde(skip)]
     commands: Arc<Mutex<Option<Vec<Arc<Command>>>>>,
 }
@@ -114,7 +114,7 @@ pub(crate) enum BatchError {
 }
 
 impl Batch {
-    /// Packs commands, as all members of a cluster of this `level` can read them.
+    /// Encodes commands in a format that every member at feature level `level` can read.
     pub(crate) fn pack<'a>(
         commands: impl Iterator<Item = &'a Encoded> + Clone,
         level: FeatureLevel,
@@ -158,7 +158,7 @@ impl Batch {
     }
 }
 
-/// The batch of format [`COMPRESSED`] with these commands; none when zstd has no memory.
+/// Encodes a batch in format [`COMPRESSED`]; `None` if zstd runs out of memory.
 fn compress(commands: &[u8]) -> Option<Bytes> {
     let frame = zstd::bulk::compress(commands, COMPRESSION_LEVEL).ok()?;
     Some([&[COMPRESSED], frame.as_slice()].concat().into())
@@ -191,11 +191,11 @@ impl fmt::Debug for Batch {
     }
 }
 
-/// The commands of a batch, decoded as they are asked for. Nothing is to be made of what comes after an error.
+/// Lazily decodes the commands of a batch. Items after an error are meaningless.
 pub(crate) enum Commands {
-    /// As this member had them when it packed them.
+    /// Cached by the member that packed the batch.
     Packed(std::vec::IntoIter<Arc<Command>>),
-    /// The bytes of those from `position` on.
+    /// The encoded commands from `position` on.
     Encoded { rest: Bytes, position: usize },
 }
 
@@ -222,10 +222,10 @@ fn take_command(rest: &mut Bytes, position: usize) -> Result<Arc<Command>, Batch
     command.map_err(|source| BatchError::Command { position, source })
 }
 
-/// What became of a batch.
+/// The result of applying a batch.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub(crate) struct Applied {
-    /// One for each command, in order. None for entries that Raft wrote for itself.
+    /// One for each command, in order. Empty for Raft's internal entries.
     pub(crate) outcomes: Vec<Outcome>,
     /// The newest revision after it.
     pub(crate) revision: Revision,
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_commands_are_read_from_the_log_and_from_memory() {
+    fn decodes_same_commands_as_cached() {
         for count in [0, 3, 300] {
             let packed = packed(count, FeatureLevel::SUPPORTED);
             let wanted: Vec<_> = (0..count).map(command).map(Arc::new).collect();
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn large_batches_are_compressed_once_every_member_can_read_that() {
+    fn compresses_large_batches_if_feature_level_allows() {
         let [small, early, large] = [(3, 3), (300, 2), (300, 3)]
             .map(|(count, level)| packed(count, FeatureLevel(level)).bytes);
         assert_eq!([small[0], early[0], large[0]], [PLAIN, PLAIN, COMPRESSED]);
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_that_is_cut_or_too_large_is_refused() {
+    fn rejects_truncated_or_oversized_frame() {
         let whole = packed(300, FeatureLevel::SUPPORTED).bytes;
         let bomb = compress(&vec![0; PLAIN_BYTES_MAX as usize + 1]).unwrap();
         for bytes in (1..whole.len()).map(|length| whole.slice(..length)).chain([bomb]) {
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn brackets_in_text_are_no_levels() {
+    fn depth_ignores_brackets_in_strings() {
         let plain = command(1);
         let brackets = Command { actor: r#"[{"[\"[{"#.to_owned(), ..plain.clone() };
         assert_eq!(Encoded::new(plain).levels(), 3, "the command, its body, the body's data");
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_it_cannot_read() {
+    fn rejects_malformed_batches() {
         let whole = packed(1, FeatureLevel::SUPPORTED).bytes;
         let cut = Batch::from_bytes(whole.slice(..whole.len() - 1));
         assert!(matches!(cut.all(), Err(BatchError::Short)));

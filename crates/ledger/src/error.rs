@@ -1,4 +1,4 @@
-//! What can go wrong, by what the caller can do about it.
+//! The ledger's errors, grouped by how the caller can handle them.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,138 +12,76 @@ pub(crate) const REMEDY: &str = "keep a copy of the data directory, then restore
 /// The ledger could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The configuration contradicts itself.
+    /// The configuration is invalid.
     #[error("ledger configuration: {reason}")]
-    Config {
-        /// What to change.
-        reason: String,
-    },
+    Config { reason: String },
     /// The data directory cannot be used.
     #[error("cannot use the data directory {}", path.display())]
-    DataDir {
-        /// Which.
-        path: PathBuf,
-        /// Why.
-        source: std::io::Error,
-    },
+    DataDir { path: PathBuf, source: std::io::Error },
     /// The Raft log cannot be read.
     #[error("cannot open the raft log in {}", path.display())]
-    Log {
-        /// Its directory.
-        path: PathBuf,
-        /// Why.
-        source: std::io::Error,
-    },
+    Log { path: PathBuf, source: std::io::Error },
     /// The stored events or the snapshot cannot be read.
     #[error("cannot open the event store")]
     Store(#[from] StoreError),
-    /// The cluster uses what this version does not know.
+    /// The cluster's feature level is higher than this version supports.
     #[error(
         "the cluster uses feature level {level}, this version supports {supported}; upgrade this member"
     )]
-    TooOld {
-        /// The cluster's.
-        level: FeatureLevel,
-        /// This member's.
-        supported: FeatureLevel,
-    },
+    TooOld { level: FeatureLevel, supported: FeatureLevel },
     /// Raft did not start.
     #[error("raft did not start: {reason}")]
-    Raft {
-        /// What it said.
-        reason: String,
-    },
+    Raft { reason: String },
 }
 
-/// Stored events or snapshots are damaged, or the disk failed: the member must stop. Or what was asked for is kept no more.
+/// An error of the event store. All but [`Self::Dropped`] are fatal for the member.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum StoreError {
-    /// Nothing is wrong but the question: these events were dropped, as this member was told to.
+    /// Retention has dropped the requested events. The store is healthy.
     #[error("of the events after revision {after}, only those from revision {first} on are kept")]
     Dropped {
-        /// As asked.
         after: Revision,
         /// The first event that is kept.
         first: Revision,
     },
-    /// The disk or the store below refused.
+    /// The disk or the underlying database failed.
     #[error("{action} in {}: {reason}", path.display())]
-    Io {
-        /// What was being done.
-        action: &'static str,
-        /// Where.
-        path: PathBuf,
-        /// What the layer below said.
-        reason: String,
-    },
-    /// A stored record is not what was written.
+    Io { action: &'static str, path: PathBuf, reason: String },
+    /// A stored record failed validation.
     #[error("{} is corrupt at {record}: {reason}; {REMEDY}", path.display())]
-    Corrupt {
-        /// Where.
-        path: PathBuf,
-        /// Which record.
-        record: String,
-        /// What is wrong with it.
-        reason: String,
-    },
+    Corrupt { path: PathBuf, record: String, reason: String },
 }
 
 /// Commands were not accepted into the log, or it is not known whether they were.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProposeError {
-    /// No leader was found in time. Nothing is known to have happened; a repeat with the same ids is safe.
+    /// No leader was found in time. A retry with the same command ids is safe.
     #[error(
         "no leader of the cluster was found within {waited:?}; retry with the same command ids"
     )]
-    NoLeader {
-        /// How long it was tried.
-        waited: Duration,
-    },
-    /// The leader did not answer in time. The commands may yet happen; a repeat with the same ids is safe.
+    NoLeader { waited: Duration },
+    /// The commands may still be committed. A retry with the same command ids is safe.
     #[error("the commands were not committed within {waited:?}; retry with the same command ids")]
-    TimedOut {
-        /// How long it was tried.
-        waited: Duration,
-    },
+    TimedOut { waited: Duration },
     /// More commands at once than one log entry may hold.
     #[error(
         "{count} commands of {size_bytes} bytes are more than one proposal may hold ({count_max} commands, {size_bytes_max} bytes); split them"
     )]
-    TooLarge {
-        /// How many commands.
-        count: usize,
-        /// Their encoded size.
-        size_bytes: usize,
-        /// The bound on their count.
-        count_max: usize,
-        /// The bound on their size.
-        size_bytes_max: usize,
-    },
-    /// What a command holds is nested too deep.
+    TooLarge { count: usize, size_bytes: usize, count_max: usize, size_bytes_max: usize },
+    /// A command's JSON is nested too deeply.
     #[error(
         "a command has more than {levels_max} levels of nested objects and lists; reduce the nesting"
     )]
-    TooDeep {
-        /// The bound on levels.
-        levels_max: usize,
-    },
-    /// Some member is of an older version that does not know what was asked.
+    TooDeep { levels_max: usize },
+    /// The commands need a higher feature level than the cluster has.
     #[error(
         "this needs feature level {needed}, and the cluster has {level}: some members still run an older version; \
          upgrade all of them first"
     )]
-    NotYetSupported {
-        /// What the commands need.
-        needed: FeatureLevel,
-        /// What every member supports.
-        level: FeatureLevel,
-    },
-    /// This member has stopped, because of damage or because it was told to.
+    NotYetSupported { needed: FeatureLevel, level: FeatureLevel },
+    /// This member has failed or was shut down.
     #[error("this member has stopped: {reason}")]
-    Stopped {
-        /// Why.
-        reason: String,
-    },
+    Stopped { reason: String },
 }
 
 /// A linearizable read could not be confirmed.
@@ -151,16 +89,10 @@ pub enum ProposeError {
 pub enum ReadError {
     /// No leader confirmed the read in time.
     #[error("no leader confirmed the read within {waited:?}; retry, or accept a stale read")]
-    NoLeader {
-        /// How long it was tried.
-        waited: Duration,
-    },
-    /// This member has stopped, because of damage or because it was told to.
+    NoLeader { waited: Duration },
+    /// This member has failed or was shut down.
     #[error("this member has stopped: {reason}")]
-    Stopped {
-        /// Why.
-        reason: String,
-    },
+    Stopped { reason: String },
 }
 
 /// A watch ended.
@@ -184,14 +116,8 @@ pub enum SnapshotError {
     #[error(
         "the snapshot is not written after {waited:?}; it may still complete, and a retry is safe"
     )]
-    TimedOut {
-        /// How long it was waited for.
-        waited: Duration,
-    },
+    TimedOut { waited: Duration },
     /// This member has stopped.
     #[error("this member has stopped: {reason}")]
-    Stopped {
-        /// Why.
-        reason: String,
-    },
+    Stopped { reason: String },
 }

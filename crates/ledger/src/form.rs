@@ -1,8 +1,8 @@
-//! How a cluster begins, how a member finds its place in one that is there, and how it knows that it leads.
+//! Bootstraps a cluster or joins an existing one, and tracks this member's leadership.
 //!
-//! A new cluster is formed once every one of its first members has answered that it knows of none, and has written down
-//! that it takes part. So a voter without that record has lost its disk, and is told so instead of being let in with
-//! its promises forgotten.
+//! A cluster is bootstrapped only after every initial member has reported that it knows of none,
+//! and has recorded its admission on disk. A voter without that record has therefore lost its disk.
+//! It is refused, because it has forgotten its votes and acknowledgements.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,58 +21,56 @@ use uuid::Uuid;
 use crate::network::{from_message, to_message};
 use crate::propose::Proposer;
 use crate::route::Route;
-use crate::standing::{Seat, Standing};
+use crate::standing::{Admission, MemberIdentity};
 use crate::upgrade::{own_command, supported_by_all};
 use crate::view::View;
 use crate::{MemberAddress, MemberId};
 
-/// How long to wait before the others are asked again, or forming the cluster is tried again.
+/// The delay between attempts to join or bootstrap.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// How long another member may take to say what this one is. It asks its leader first.
+/// The timeout of `GetRole`, which includes the peer's round trip to its leader.
 const ROLE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What a member is to the cluster, as another one tells it.
+/// A member's role, as reported by a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Role {
-    /// There is none, as far as the other one knows.
+    /// The peer knows of no cluster.
     NoCluster,
-    /// It votes.
     Voter,
-    /// It gets the log.
     Learner,
     /// It is not a member.
     Stranger,
-    /// There is one, and no leader that could confirm more.
+    /// A cluster exists, but no leader could confirm the role.
     Unconfirmed,
 }
 
-/// What a member without data does next.
+/// The next action of a member without data.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     /// Form the cluster.
     Form,
-    /// Wait for the leader of the one that is there.
+    /// Wait for the existing cluster's leader.
     Join,
-    /// Its data is gone.
+    /// Stop: this voter has lost its data.
     Lost,
-    /// Ask again.
+    /// Retry later, for the given reason.
     Wait(String),
 }
 
-/// Finds this member's place, forms a new cluster, and gives it its identity.
-pub(crate) struct Formation {
+/// Joins or bootstraps a cluster, and assigns a new cluster its id.
+pub(crate) struct Bootstrap {
     pub(crate) route: Route,
     pub(crate) members: BTreeMap<MemberId, String>,
     pub(crate) view: View,
     pub(crate) leadership: watch::Receiver<bool>,
     pub(crate) proposer: Proposer,
-    pub(crate) seat: Seat,
+    pub(crate) identity: MemberIdentity,
     /// Set once the cluster has been founded.
     pub(crate) cluster_id: Option<ClusterId>,
 }
 
-impl Formation {
+impl Bootstrap {
     /// Runs until the cluster has its identity.
     pub(crate) async fn run(self, stopping: CancellationToken) {
         tokio::select! {
@@ -83,11 +81,11 @@ impl Formation {
 
     async fn form(mut self) {
         let initialised = matches!(self.route.raft.is_initialized().await, Ok(true));
-        let admitted = *self.seat.standing().borrow() == Standing::Admitted;
+        let admitted = *self.identity.admission().borrow() == Admission::Admitted;
         if !initialised && (!admitted || self.is_first()) {
-            self.find_place().await;
+            self.join_or_bootstrap().await;
         }
-        // Whoever leads names the cluster, so that it gets a name even if its founder is lost right away.
+        // Any leader assigns the cluster id, in case the founder fails right after the bootstrap.
         while !self.view.reached().is_named {
             tokio::select! {
             _ = self.view.until(|reached| reached.is_named) => break,
@@ -98,54 +96,54 @@ impl Formation {
                 tokio::time::sleep(RETRY).await;
             }
         }
-        self.view.look(|state| self.seat.expect_cluster(self.cluster_id, state));
+        self.view.look(|state| self.identity.expect_cluster(self.cluster_id, state));
     }
 
     fn is_first(&self) -> bool {
         self.members.keys().next() == Some(&self.route.member_id)
     }
 
-    /// Asks the others until this member knows where it belongs, or the founder admits it.
-    async fn find_place(&self) {
-        let mut standing = self.seat.standing();
-        // The founder admits itself, and goes on until there is a cluster.
+    /// Polls the peers until this member's role is known, or the founder admits it.
+    async fn join_or_bootstrap(&self) {
+        let mut admission = self.identity.admission();
+        // The founder admits itself, so it must continue until the cluster exists.
         let founder = self.is_first();
         loop {
             let roles = ask(&self.route, &self.members).await;
-            if !founder && *standing.borrow() == Standing::Admitted {
+            if !founder && *admission.borrow() == Admission::Admitted {
                 return;
             }
             match verdict(&roles, founder) {
                 Verdict::Form if self.cluster_id.is_some() => {
-                    return self.seat.refuse("cluster_id is set, but no member has that cluster's data: restore a backup \
+                    return self.identity.refuse("cluster_id is set, but no member has that cluster's data: restore a backup \
                          (`bessemer init --restore`, `bessemer cluster restore`), or remove \
                          cluster_id to found a new cluster".to_owned());
                 }
                 Verdict::Form => match self.found().await {
                     Ok(()) => return,
-                    Err(reason) => self.seat.waits_for(reason),
+                    Err(reason) => self.identity.waits_for(reason),
                 },
                 Verdict::Join => match self.admit_self().await {
                     Ok(()) => return,
-                    Err(reason) => self.seat.waits_for(reason),
+                    Err(reason) => self.identity.waits_for(reason),
                 },
                 Verdict::Lost => {
                     let id = self.route.member_id;
-                    return self.seat.refuse(format!(
+                    return self.identity.refuse(format!(
                         "member {id} is a voter of the cluster, but its data directory is empty: it has lost its vote and its log. Remove it (`bessemer cluster remove {id}`) and add it again, with an empty directory; on a host that `bessemer init` set up, repeat `init`"
                     ));
                 }
-                Verdict::Wait(what) => self.seat.waits_for(what),
+                Verdict::Wait(what) => self.identity.waits_for(what),
             }
             let admitted =
-                standing.wait_for(|standing| !founder && *standing == Standing::Admitted);
+                admission.wait_for(|admission| !founder && *admission == Admission::Admitted);
             if tokio::time::timeout(RETRY, admitted).await.is_ok() {
                 return;
             }
         }
     }
 
-    /// Has everyone write down that they take part, then forms the cluster.
+    /// Records the admission on every initial member, then initializes Raft.
     async fn found(&self) -> Result<(), String> {
         for (id, address) in self.members.iter().filter(|(id, _)| **id != self.route.member_id) {
             let mut client = self.route.client(*id, address).map_err(|error| error.to_string())?;
@@ -163,20 +161,20 @@ impl Formation {
             .collect();
         match self.route.raft.initialize(members).await {
             Ok(()) => Ok(()),
-            // An earlier try has come through.
+            // An earlier attempt succeeded.
             Err(_) if matches!(self.route.raft.is_initialized().await, Ok(true)) => Ok(()),
             Err(error) => Err(error.to_string()),
         }
     }
 
     async fn admit_self(&self) -> Result<(), String> {
-        let seat = self.seat.clone();
-        let admitted = tokio::task::spawn_blocking(move || seat.admit()).await;
+        let identity = self.identity.clone();
+        let admitted = tokio::task::spawn_blocking(move || identity.admit()).await;
         admitted.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 
     async fn name(&self) -> Result<(), crate::propose::Refused> {
-        // A member that does not answer may support less; the level is raised later then.
+        // An unreachable member may support a lower level. Start at the lowest, and raise it later.
         let feature_level = supported_by_all(&self.route).await.unwrap_or_default();
         let cluster_id = ClusterId::new(Uuid::new_v4());
         let body = CommandBody::InitialiseCluster { cluster_id, feature_level };
@@ -185,7 +183,7 @@ impl Formation {
     }
 }
 
-/// What other members say that this one is.
+/// Queries each peer for this member's role.
 pub(crate) async fn ask(
     route: &Route,
     members: &BTreeMap<MemberId, String>,
@@ -208,7 +206,7 @@ async fn ask_one(route: &Route, id: MemberId, address: &str) -> Result<Role, Sta
     from_message(client.get_role(request).await?.get_ref())
 }
 
-/// What a member without data makes of the others' answers.
+/// Chooses the next action from the peers' responses.
 fn verdict(roles: &BTreeMap<MemberId, Result<Role, String>>, is_first: bool) -> Verdict {
     let told = |role: Role| roles.values().any(|told| *told == Ok(role));
     if told(Role::Voter) {
@@ -234,7 +232,7 @@ fn verdict(roles: &BTreeMap<MemberId, Result<Role, String>>, is_first: bool) -> 
     }
 }
 
-/// Says whether this member leads.
+/// Publishes whether this member is the leader.
 pub(crate) struct Leadership {
     route: Route,
     view: View,
@@ -300,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_formed_by_the_first_when_all_know_of_none() {
+    fn first_member_bootstraps_if_no_cluster_exists() {
         let none = Ok(Role::NoCluster);
         assert_eq!(verdict(&roles(&[]), true), Verdict::Form);
         assert_eq!(verdict(&roles(&[none, none]), true), Verdict::Form);
@@ -308,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_not_heard_from_all_forms_nothing() {
+    fn bootstrap_waits_for_all_peers() {
         let cases = [
             [Ok(Role::NoCluster), Err("refused")],
             [Err("refused"), Err("refused")],
@@ -321,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_is_there_is_joined_and_a_lost_voter_is_told() {
+    fn joins_existing_cluster_unless_voter_lost_data() {
         let silent = Err("refused");
         for told in [Role::Learner, Role::Stranger] {
             assert_eq!(verdict(&roles(&[silent, Ok(told)]), true), Verdict::Join);

@@ -1,8 +1,8 @@
-//! The thread that a member's ledger runs on.
+//! The thread that runs a member's ledger.
 //!
-//! A proposal passes through half a dozen tasks on its way to the log and back. On one thread each hands over to the next
-//! for the price of a queue; on several, most of them would wake a processor first, and the log would wait for that. The
-//! disk has threads of its own, and so has what asks the ledger where there are more than two processors.
+//! A proposal passes through half a dozen tasks on its way to the log and back. On one thread, each
+//! handoff costs a queue operation; across threads, most would add the latency of a CPU wakeup.
+//! Disk I/O has its own threads, as do request handlers on hosts with more than two processors.
 
 use std::io;
 
@@ -10,15 +10,14 @@ use tokio::runtime::{Builder, Handle};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Keeps the thread. When it is dropped, what still runs there is dropped as well.
+/// Owns the thread. Dropping it cancels the thread's tasks.
 #[derive(Debug)]
-pub(crate) struct Home {
+pub(crate) struct LedgerThread {
     handle: Handle,
     _thread: DropGuard,
 }
 
-impl Home {
-    /// Starts the thread.
+impl LedgerThread {
     pub(crate) fn start() -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
@@ -30,7 +29,7 @@ impl Home {
         Ok(Self { handle, _thread: thread })
     }
 
-    /// Runs something there. What it spawns runs there, too.
+    /// Runs a task on the ledger's thread, along with any tasks that it spawns.
     pub(crate) fn spawn<T: Send + 'static>(
         &self,
         task: impl Future<Output = T> + Send + 'static,

@@ -1,4 +1,4 @@
-//! The handle that the rest of the system holds.
+//! The ledger's public handle.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,8 +20,8 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::catch_up::CatchUp;
 use crate::entry::Encoded;
-use crate::form::{Formation, Leadership};
-use crate::home::Home;
+use crate::form::{Bootstrap, Leadership};
+use crate::home::LedgerThread;
 use crate::log::LogStore;
 use crate::machine::{StateMachine, Views, check_supported};
 use crate::membership::Changer;
@@ -35,7 +35,7 @@ use crate::read::Reader;
 use crate::recovery::recover;
 use crate::removal::Removal;
 use crate::route::{Leader, Route};
-use crate::standing::{Seat, Standing, history_of};
+use crate::standing::{Admission, MemberIdentity, history_of};
 use crate::store::{Store, StoredEvent};
 use crate::upgrade::Upgrade;
 use crate::view::View;
@@ -44,19 +44,18 @@ use crate::{
     ReadError, SnapshotError, Status, StoreError, WatchError, backup, data_dir,
 };
 
-/// How long a snapshot is waited for. Shorter than clients wait for one answer.
+/// Shorter than the clients' timeout for one attempt.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// How often it is looked at.
-const SNAPSHOT_LOOK_AGAIN: Duration = Duration::from_millis(50);
+const SNAPSHOT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long the leader is waited for when it is asked for the members.
+/// The timeout for fetching the member list from the leader.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// With so many or fewer, waking another thread for a request takes longer than what that thread saves.
+/// With at most this many processors, waking another thread for a request costs more than it saves.
 const PROCESSORS_FEW: usize = 2;
 
-/// What became of proposed commands.
+/// The result of a proposal.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Proposed {
     /// One for each command, in order.
@@ -73,13 +72,13 @@ pub struct Ledger {
     proposer: Proposer,
     reader: Reader,
     changer: Changer,
-    seat: Seat,
+    identity: MemberIdentity,
     views: Views,
     leadership: watch::Receiver<bool>,
     propose_timeout: Duration,
     tasks: TaskTracker,
     stopping: CancellationToken,
-    home: Arc<Home>,
+    ledger_thread: Arc<LedgerThread>,
 }
 
 impl fmt::Debug for Ledger {
@@ -89,15 +88,16 @@ impl fmt::Debug for Ledger {
 }
 
 impl Ledger {
-    /// Opens this member's log and store, and takes part from then on. The service must be mounted on the listener at
-    /// this member's address; drop both the service and every clone before the directory is opened again.
+    /// Opens this member's log and store, and starts Raft. Mount the returned service on the
+    /// listener at this member's address. Drop the service and every clone before reopening the
+    /// directory.
     ///
-    /// A member without data asks the others of its configuration. When all of them are new too, the one with the lowest
-    /// id forms the cluster; when there is one, it waits until it is added to it.
+    /// A member without data queries its configured peers. If all are new, the one with the lowest
+    /// id bootstraps the cluster. If a cluster exists, the member waits to be added.
     ///
     /// # Errors
-    /// When the configuration contradicts itself or the directory is another member's, the directory cannot be used or is in use, or something stored is
-    /// damaged.
+    /// If the configuration is invalid, stored data is damaged, or the directory is unusable, in
+    /// use or another member's.
     pub async fn open(config: Config) -> Result<(Self, RaftServiceServer), OpenError> {
         Self::open_with_level_limit(config, |_| FeatureLevel::SUPPORTED).await
     }
@@ -124,8 +124,9 @@ impl Ledger {
     ) -> Result<(Self, RaftServiceServer), OpenError> {
         config.check()?;
         let thread = |source: std::io::Error| OpenError::Raft { reason: source.to_string() };
-        let home = Arc::new(Home::start().map_err(thread)?);
-        home.spawn(Self::open_boxed(config, Arc::clone(&home), options))
+        let ledger_thread = Arc::new(LedgerThread::start().map_err(thread)?);
+        ledger_thread
+            .spawn(Self::open_boxed(config, Arc::clone(&ledger_thread), options))
             .await
             .map_err(|lost| thread(lost.into()))?
     }
@@ -135,30 +136,30 @@ impl Ledger {
     #[inline(never)]
     fn open_boxed(
         config: Config,
-        home: Arc<Home>,
+        ledger_thread: Arc<LedgerThread>,
         options: Options,
     ) -> BoxFuture<'static, Result<(Self, RaftServiceServer), OpenError>> {
-        Self::open_at(config, home, options).boxed()
+        Self::open_at(config, ledger_thread, options).boxed()
     }
 
     #[expect(clippy::too_many_lines, reason = "the one place that sees every part")]
     async fn open_at(
         mut config: Config,
-        home: Arc<Home>,
+        ledger_thread: Arc<LedgerThread>,
         options: Options,
     ) -> Result<(Self, RaftServiceServer), OpenError> {
         let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
         let (store, log) = open_storage(&config, tasks.token()).await?;
         let (mut machine, views) = StateMachine::open(Arc::clone(&store), tasks.token())?;
         views.view.look(check_supported)?;
-        let seat = Seat::open(&config.data_dir, config.member_id)?;
+        let identity = MemberIdentity::open(&config.data_dir, config.member_id)?;
         recover(log.clone(), &mut machine, &store, &views.view).await?;
         views.view.look(|state| (options.adjust)(state, &mut config));
         config.check()?;
-        views.view.look(|state| seat.expect_cluster(options.cluster_id, state));
+        views.view.look(|state| identity.expect_cluster(options.cluster_id, state));
         let data_dir = |source| OpenError::DataDir { path: config.data_dir.clone(), source };
         if let Some(history) = views.view.look(history_of) {
-            seat.belongs_to(&history).map_err(data_dir)?;
+            identity.store_history(&history).map_err(data_dir)?;
         }
         let moved = crate::network::Moved::default();
         if options.members_moved {
@@ -166,7 +167,7 @@ impl Ledger {
         }
         let dialler = Dialler {
             transport: config.transport.clone(),
-            history: seat.history(),
+            history: identity.history(),
             moved: moved.clone(),
         };
         let clients = Clients::new(dialler);
@@ -182,7 +183,7 @@ impl Ledger {
             .await
             .map_err(|fatal| OpenError::Raft { reason: fatal.to_string() })?;
         if matches!(raft.is_initialized().await, Ok(true)) {
-            seat.admit().map_err(data_dir)?;
+            identity.admit().map_err(data_dir)?;
         }
         let check_quorum = crate::check_quorum::run(raft.clone(), config.election_timeout.end);
         tasks.spawn(stopping.clone().run_until_cancelled_owned(check_quorum));
@@ -201,14 +202,14 @@ impl Ledger {
             tasks.spawn(stopping.clone().run_until_cancelled_owned(run));
         }
         let (leadership, led) = Leadership::new(route.clone(), views.view.clone());
-        let formation = Formation {
+        let formation = Bootstrap {
             route: route.clone(),
             members: config.members,
             cluster_id: options.cluster_id,
             view: views.view.clone(),
             leadership: led.clone(),
             proposer: proposer.clone(),
-            seat: seat.clone(),
+            identity: identity.clone(),
         };
         let upgrade = Upgrade {
             limit: options.level_limit,
@@ -222,8 +223,10 @@ impl Ledger {
         tasks.spawn(confirmer.run(stopping.clone()));
         tasks.spawn(leadership.run(stopping.clone()));
         tasks.spawn(formation.run(stopping.clone()));
-        tasks.spawn(Removal { route: route.clone(), seat: seat.clone() }.run(stopping.clone()));
-        tasks.spawn(note_history(seat.clone(), views.view.clone(), stopping.clone()));
+        tasks.spawn(
+            Removal { route: route.clone(), identity: identity.clone() }.run(stopping.clone()),
+        );
+        tasks.spawn(note_history(identity.clone(), views.view.clone(), stopping.clone()));
         let service = PeerService {
             route: route.clone(),
             store: Arc::clone(&store),
@@ -231,7 +234,7 @@ impl Ledger {
             view: views.view.clone(),
             reader: reader.clone(),
             changer: changer.clone(),
-            seat: seat.clone(),
+            identity: identity.clone(),
             awaited,
             receiving: Arc::default(),
         };
@@ -244,23 +247,23 @@ impl Ledger {
             proposer,
             reader,
             changer,
-            seat,
+            identity,
             views,
             leadership: led,
             propose_timeout: config.propose_timeout,
             tasks,
             stopping,
-            home,
+            ledger_thread,
         };
         Ok((ledger, service))
     }
 
-    /// Takes commands into the log, all in one entry, and returns when they are committed and applied on this member.
-    /// Finds the leader, and a new one if it is lost.
+    /// Appends commands to the log in one entry, and waits until they are committed and applied on
+    /// this member. Forwards to the leader, and retries across leader changes.
     ///
     /// # Errors
-    /// When there is no leader or it does not answer in time (the commands may yet happen; repeat them with the same
-    /// ids), when they are too many, or when this member has stopped.
+    /// If no leader responds in time (the commands may still commit; retry with the same ids), the
+    /// proposal is too large, or this member has stopped.
     pub async fn propose(&self, commands: Vec<Command>) -> Result<Proposed, ProposeError> {
         self.named().await?;
         let level = self.look(State::feature_level);
@@ -290,7 +293,7 @@ impl Ledger {
         self.changer.record_move().boxed().await
     }
 
-    /// The cluster's identity is the first event of its history; everything else waits for it.
+    /// Waits for the cluster id, which must be the first event of the history.
     async fn named(&self) -> Result<(), ProposeError> {
         let named = self.views.view.until(|reached| reached.is_named);
         match tokio::time::timeout(self.propose_timeout, named).await {
@@ -302,28 +305,29 @@ impl Ledger {
         }
     }
 
-    /// The newest state that this member has applied, to keep. It may be behind the cluster's.
+    /// A copy of this member's applied state, which may be stale.
     #[must_use]
     pub fn state(&self) -> State {
         self.views.view.state()
     }
 
-    /// Looks at that state without copying it. No command is applied meanwhile: be brief, and do not look again, or wait
-    /// for somebody who might, in `look`.
+    /// Reads the applied state without copying it. `look` runs under a lock that blocks applying,
+    /// so it must be brief, and must neither read the state again nor wait for another reader.
     pub fn look<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         self.views.view.look(look)
     }
 
-    /// Returns when this member's state holds everything that was acknowledged anywhere before the call. Writes nothing.
+    /// A read barrier: waits until this member has applied every write that was acknowledged before
+    /// the call. Writes nothing.
     ///
     /// # Errors
-    /// When no leader confirms the read in time, or this member has stopped.
+    /// If no leader confirms the read in time, or this member has stopped.
     pub async fn catch_up(&self) -> Result<(), ReadError> {
         self.reader.confirm().boxed().await
     }
 
-    /// Whether this member's state is known to hold everything that was acknowledged anywhere until `bound` ago. Asks nobody;
-    /// where it is not known, [`Self::catch_up`] does.
+    /// Whether this member's state is known to be stale by at most `bound`. This is a local check;
+    /// call [`Self::catch_up`] if it fails.
     #[must_use]
     pub fn is_fresh_within(&self, bound: Duration) -> bool {
         self.reader.is_confirmed_within(bound)
@@ -338,42 +342,43 @@ impl Ledger {
         Ok(self.state())
     }
 
-    /// The newest event applied on this member, as it changes.
+    /// Subscribes to the latest event that this member has applied.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<Tip> {
         self.views.tip.clone()
     }
 
-    /// The newest event of the state that is shown: what was acknowledged can be read from history, too.
+    /// The tip of the visible state, so that history reads include every acknowledged write.
     fn state_tip(&self) -> Tip {
         self.look(State::tip)
     }
 
-    /// The newest event that this member keeps no more: its history begins after that. The default when it keeps all.
+    /// The last event that retention has dropped; the default if there is none.
     #[must_use]
     pub fn dropped(&self) -> Tip {
         self.store.dropped()
     }
 
-    /// Drops this member's oldest events that happened before `before` and are in its newest snapshot, as whole files.
-    /// What the others keep is their own matter. Blocks for as long as that takes.
+    /// Deletes this member's event files that are older than `before` and covered by its latest
+    /// snapshot. Other members are unaffected. Blocking.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// If disk I/O fails.
     pub fn drop_events(&self, before: Timestamp) -> Result<(), StoreError> {
         self.store.drop_events(before)
     }
 
-    /// Where to begin for events after `revision`: 0 is before the first that is kept.
+    /// Maps revision 0 to the start of the retained history.
     fn kept_after(&self, revision: Revision) -> Revision {
         if revision == Revision(0) { self.dropped().revision } else { revision }
     }
 
-    /// Up to `limit` events after `revision`, in order; fewer, but at least one, when they are large. Empty when this
-    /// member has applied none after it. After 0 come all that are kept.
+    /// Up to `limit` events after `revision`, in order; fewer, but at least one, if they are large.
+    /// Empty if this member has applied none after it. Revision 0 starts at the first retained
+    /// event.
     ///
     /// # Errors
-    /// When they cannot be read, or some after another revision than 0 are kept no more.
+    /// If the read fails, or retention has dropped events after a nonzero `revision`.
     pub fn events_after(
         &self,
         revision: Revision,
@@ -382,11 +387,11 @@ impl Ledger {
         self.store.events(self.kept_after(revision), self.state_tip().revision, limit)
     }
 
-    /// Up to `limit` events of a subject after its own `sequence`, in order; fewer, but at least one, when they are large.
-    /// Those that are kept no more are left out.
+    /// Up to `limit` retained events of a subject after `sequence`, in order; fewer, but at least
+    /// one, if they are large.
     ///
     /// # Errors
-    /// When they cannot be read.
+    /// If the read fails.
     pub fn subject_events_after(
         &self,
         subject: &Subject,
@@ -396,9 +401,9 @@ impl Ledger {
         self.store.subject_events(subject, sequence, self.state_tip().revision, limit)
     }
 
-    /// Stored events after `after`, then each new one, in order and without a gap. A slow watcher misses nothing and
-    /// holds nothing up: events are read from the store when it asks for them. After 0 come all that are kept; a watch
-    /// whose next event is kept no more ends with an error.
+    /// Streams stored and then new events after `after`, in order and without gaps. Events are read
+    /// from the store on demand, so a slow watcher neither loses events nor blocks writes. Revision
+    /// 0 starts at the first retained event. The watch fails if retention drops its next event.
     pub fn watch(
         &self,
         after: Revision,
@@ -407,20 +412,19 @@ impl Ledger {
         crate::watch::follow(Arc::clone(&self.store), self.views.tip.clone(), after)
     }
 
-    /// Changes who takes part, or who leads, wherever the leader is. A change that was made is found made: repeating it
-    /// is safe.
+    /// Changes the membership or the leader. Idempotent, and works on any member.
     ///
     /// # Errors
-    /// When the change cannot be, when it would cost the cluster its majority, or when it was not made in time.
+    /// If the change is invalid, would lose the quorum, or times out.
     pub async fn change(&self, change: &Change) -> Result<Changed, ChangeError> {
         self.changer.change(change).await
     }
 
-    /// Writes this member's state as a snapshot, so that it needs less of its log. Returns the log entry up to which it
-    /// goes, which is no older than the call.
+    /// Takes a snapshot, so that this member can compact its log. Returns the snapshot's last log
+    /// index, which covers everything applied before the call.
     ///
     /// # Errors
-    /// When it is not written in time, or this member has stopped.
+    /// On a timeout, or if this member has stopped.
     pub async fn snapshot(&self) -> Result<u64, SnapshotError> {
         let wanted = self.views.view.reached().last_applied.map_or(0, |applied| applied.index);
         let deadline = Instant::now() + SNAPSHOT_TIMEOUT;
@@ -437,19 +441,19 @@ impl Ledger {
             if Instant::now() >= deadline {
                 return Err(SnapshotError::TimedOut { waited: SNAPSHOT_TIMEOUT });
             }
-            // Ignored while one is being written; that one may be older than the call.
+            // Raft ignores the trigger during another snapshot, which may predate this call.
             let triggered = self.route.raft.trigger().snapshot().await;
             triggered.map_err(|fatal| stopped(fatal.to_string()))?;
-            // Either ending is a reason to look again.
-            let _ = tokio::time::timeout(SNAPSHOT_LOOK_AGAIN, metrics.changed()).await;
+            // A change and a timeout both lead to another check.
+            let _ = tokio::time::timeout(SNAPSHOT_POLL_INTERVAL, metrics.changed()).await;
         }
     }
 
-    /// A backup of everything that was acknowledged anywhere before the call, as the bytes of a file; none while the
-    /// cluster has no identity. Writing goes on meanwhile.
+    /// Streams a backup with every write that was acknowledged before the call; `None` until the
+    /// cluster has an id. Does not block writes.
     ///
     /// # Errors
-    /// When no leader confirms the read in time, or this member has stopped.
+    /// If no leader confirms the read in time, or this member has stopped.
     pub async fn backup(
         &self,
     ) -> Result<Option<BoxStream<'static, Result<Bytes, StoreError>>>, ReadError> {
@@ -463,16 +467,16 @@ impl Ledger {
         Ok(backup::write(Arc::clone(&self.store), state, self.route.member_id, members))
     }
 
-    /// What this member knows of itself and of the others.
+    /// This member's view of the cluster.
     #[must_use]
     pub fn status(&self) -> Status {
         let metrics = self.route.raft.metrics();
         let metrics = metrics.borrow_watched();
         let leader = self.route.present_leader(&metrics);
-        Status::new(&metrics, leader, &self.seat.standing().borrow())
+        Status::new(&metrics, leader, &self.identity.admission().borrow())
     }
 
-    /// Everyone in the group as the leader knows them; as this member does when the leader does not answer.
+    /// The leader's view of the members, or the local view if the leader does not respond.
     pub async fn members(&self) -> Vec<MemberStatus> {
         if let Leader::Other(mut client) = self.route.leader()
             && let Ok(message) = to_message(&())
@@ -485,20 +489,20 @@ impl Ledger {
         self.status().members
     }
 
-    /// Whether this member leads, and has applied an entry of its own term: it knows everything its predecessors did.
+    /// Whether this member leads and has applied an entry of its own term, and so all earlier ones.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<bool> {
         self.leadership.clone()
     }
 
-    /// Returns with the reason when this member can no longer take part: its disk failed, something stored is damaged
-    /// or gone, or it was removed. The process should end then; the other members go on.
+    /// Waits for a fatal condition, and returns its reason: a disk failure, damaged or lost data,
+    /// or removal from the cluster. The process should then exit.
     pub async fn failed(&self) -> String {
-        // Not all metrics: they change with every entry.
+        // The full metrics would wake this task for every entry.
         let mut metrics = self.route.raft.server_metrics();
-        let mut standing = self.seat.standing();
+        let mut admission = self.identity.admission();
         loop {
-            if let Standing::Refused(reason) = &*standing.borrow_and_update() {
+            if let Admission::Refused(reason) = &*admission.borrow_and_update() {
                 return reason.clone();
             }
             if let Some(reason) = self.route.stopped() {
@@ -508,8 +512,8 @@ impl Ledger {
                 changed = metrics.changed() => if changed.is_err() {
                     return self.route.stopped().unwrap_or_else(|| "raft has ended".to_owned());
                 },
-                // The seat lives as long as this handle.
-                _ = standing.changed() => {}
+                // Cannot fail: `self` owns the sender.
+                _ = admission.changed() => {}
             }
         }
     }
@@ -517,23 +521,23 @@ impl Ledger {
     /// Whether this member was removed, has lost its data, or belongs to another cluster.
     #[must_use]
     pub fn is_refused(&self) -> bool {
-        matches!(*self.seat.standing().borrow(), Standing::Refused(_))
+        matches!(*self.identity.admission().borrow(), Admission::Refused(_))
     }
 
-    /// Runs what serves requests: with few processors on the ledger's own thread, so that no other one has to be woken for
-    /// what is asked of the ledger; with more on the caller's runtime. Raft may wait meanwhile, so it must never block, nor
-    /// compute for long.
+    /// Spawns a server task. With few processors it runs on the ledger's thread, which saves a
+    /// wakeup for each request; otherwise on the caller's runtime. It must not block or compute for
+    /// long, because that can stall Raft.
     pub fn serve<T: Send + 'static>(
         &self,
         serving: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
         match std::thread::available_parallelism() {
             Ok(processors) if processors.get() > PROCESSORS_FEW => tokio::spawn(serving),
-            Ok(_) | Err(_) => self.home.spawn(serving),
+            Ok(_) | Err(_) => self.ledger_thread.spawn(serving),
         }
     }
 
-    /// Stops taking part. Nothing acknowledged is lost, with or without it.
+    /// Shuts down gracefully. Acknowledged writes are durable even without this call.
     pub async fn shutdown(self) {
         self.stopping.cancel();
         self.tasks.close();
@@ -544,17 +548,17 @@ impl Ledger {
     }
 }
 
-/// Writes down which history this member belongs to, once it knows. It changes only while the member does not run.
-async fn note_history(seat: Seat, view: View, stopping: CancellationToken) {
+/// Stores the history id once it is known. It can change only while the member is stopped.
+async fn note_history(identity: MemberIdentity, view: View, stopping: CancellationToken) {
     let learnt = async {
         view.until(|reached| reached.is_named).await;
         view.look(history_of)
     };
     let Some(Some(history)) = stopping.run_until_cancelled(learnt).await else { return };
-    let noting = seat.clone();
-    let noted = tokio::task::spawn_blocking(move || noting.belongs_to(&history)).await;
+    let noting = identity.clone();
+    let noted = tokio::task::spawn_blocking(move || noting.store_history(&history)).await;
     if let Ok(Err(error)) = noted {
-        seat.refuse(format!("cannot write the member's file: {error}"));
+        identity.refuse(format!("cannot write the member's file: {error}"));
     }
 }
 

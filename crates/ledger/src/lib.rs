@@ -1,8 +1,9 @@
 //! The replicated ledger: Raft log, event store, snapshots, membership, forwarding.
 //!
-//! Owns how commands become durable and ordered, and how every member comes to the same events and the same state. A
-//! command goes into the Raft log ([`Ledger::propose`]); a committed entry is applied by the pure core of
-//! `bessemer-domain` on every member; its events are kept and can be read and watched. Knows nothing of what a node is.
+//! The ledger makes commands durable and ordered, so that every member derives the same events and
+//! state. [`Ledger::propose`] appends commands to the Raft log. Every member applies committed
+//! entries with the pure core of `bessemer-domain`, and stores the events for reads and watches.
+//! The ledger has no logic about nodes.
 //!
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
 //! release; programs should use `bessemer-client` and `bessemer-proto`.

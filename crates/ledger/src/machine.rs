@@ -1,4 +1,4 @@
-//! Applies the log: commands become events and state, on every member alike.
+//! The Raft state machine, which deterministically turns commands into events and state.
 
 use std::io;
 use std::sync::Arc;
@@ -14,28 +14,29 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use crate::entry::{Applied, Batch, BatchError};
 use crate::raft::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::store::{SnapshotFile, Store};
-use crate::view::{Shown, View};
+use crate::view::{View, ViewWriter};
 use crate::{OpenError, StoreError};
 
-/// Commands that are decoded, applied and shown at once. Those who look at the state wait for no more, and they are still in the
-/// processor's cache when their turn comes.
+/// The number of commands that are decoded and then applied under one lock. It bounds the wait of
+/// readers, and keeps the commands in the CPU cache.
 const COMMANDS_AT_ONCE: usize = 16;
 
-/// After the entry that brings so many, Raft has the thread: it must be heard also while a member catches up.
+/// Yield after the entry that reaches this many commands, so that Raft stays responsive while a
+/// member catches up.
 const COMMANDS_IN_TURN: usize = 256;
 
 /// The replicated state machine of one member.
 #[derive(Debug)]
 pub(crate) struct StateMachine {
     store: Arc<Store>,
-    shown: Shown,
+    published: ViewWriter,
     last_applied: Option<LogId>,
     membership: StoredMembership,
     tip: watch::Sender<Tip>,
     in_use: TaskTrackerToken,
 }
 
-/// Where it can be watched.
+/// Read handles of the state machine.
 #[derive(Debug, Clone)]
 pub(crate) struct Views {
     pub(crate) view: View,
@@ -43,16 +44,17 @@ pub(crate) struct Views {
 }
 
 impl StateMachine {
-    /// Starts from the newest snapshot; the log gives the rest. `in_use` is dropped when nothing is written any more.
+    /// Loads the latest snapshot; log replay supplies the rest. `in_use` is dropped after the last
+    /// write.
     pub(crate) fn open(
         store: Arc<Store>,
         in_use: TaskTrackerToken,
     ) -> Result<(Self, Views), StoreError> {
-        let (shown, view) = Shown::new();
+        let (published, view) = ViewWriter::new();
         let (tip, tips) = watch::channel(Tip::default());
         let mut machine = Self {
             store,
-            shown,
+            published,
             last_applied: None,
             membership: StoredMembership::default(),
             tip,
@@ -67,24 +69,24 @@ impl StateMachine {
     }
 
     fn adopt(&mut self, state: State, meta: &SnapshotMeta) {
-        *self.shown.change() = state;
+        *self.published.change() = state;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        self.tell();
+        self.publish();
     }
 
-    fn tell(&self) {
-        let tip = self.shown.state().tip();
-        self.shown.tell(self.last_applied);
-        self.tip.send_if_modified(|shown| std::mem::replace(shown, tip) != tip);
+    fn publish(&self) {
+        let tip = self.published.state().tip();
+        self.published.publish(self.last_applied);
+        self.tip.send_if_modified(|published| std::mem::replace(published, tip) != tip);
     }
 
-    /// Applies the commands of an entry, and tells each one's outcome.
+    /// Applies the commands of an entry, and reports each outcome.
     fn apply_batch(
         &self,
         batch: &Batch,
         log_id: LogId,
-        mut told: impl FnMut(Outcome),
+        mut on_outcome: impl FnMut(Outcome),
     ) -> io::Result<()> {
         self.store.wait_for_room().map_err(io::Error::other)?;
         let unreadable = |error: BatchError| {
@@ -95,17 +97,21 @@ impl StateMachine {
         while commands.peek().is_some() {
             let some = commands.by_ref().take(COMMANDS_AT_ONCE);
             let some = some.collect::<Result<Vec<_>, _>>().map_err(unreadable)?;
-            self.settle(some, &mut told)?;
+            self.settle(some, &mut on_outcome)?;
         }
         Ok(())
     }
 
-    /// Applies commands: the state and the events it comes from are shown together.
-    fn settle(&self, commands: Vec<Arc<Command>>, mut told: impl FnMut(Outcome)) -> io::Result<()> {
-        let mut state = self.shown.change();
+    /// Applies commands. The new state and its events become visible atomically.
+    fn settle(
+        &self,
+        commands: Vec<Arc<Command>>,
+        mut on_outcome: impl FnMut(Outcome),
+    ) -> io::Result<()> {
+        let mut state = self.published.change();
         let events = commands.into_iter().flat_map(|command| {
             let (outcome, events) = state.apply(&command);
-            told(outcome);
+            on_outcome(outcome);
             events
         });
         self.store.add(events).map_err(io::Error::other)?;
@@ -113,7 +119,7 @@ impl StateMachine {
     }
 }
 
-/// Whether this version knows all that the cluster may use.
+/// Fails if this version does not support the cluster's feature level.
 pub(crate) fn check_supported(state: &State) -> Result<(), OpenError> {
     let (level, supported) = (state.feature_level(), FeatureLevel::SUPPORTED);
     if level > supported { Err(OpenError::TooOld { level, supported }) } else { Ok(()) }
@@ -149,7 +155,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 }
             }
             self.last_applied = Some(entry.log_id);
-            self.tell();
+            self.publish();
             if let Some(responder) = responder {
                 responder.send(Applied { outcomes, revision: self.tip.borrow().revision });
             }
@@ -164,7 +170,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder {
             store: Arc::clone(&self.store),
-            state: Arc::new(self.shown.state().clone()),
+            state: Arc::new(self.published.state().clone()),
             meta: SnapshotMeta {
                 last_log_id: self.last_applied,
                 last_membership: self.membership.clone(),
@@ -201,7 +207,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Writes a state that was current when the builder was made; applying goes on meanwhile.
+/// Writes the state as of the builder's creation, without blocking the state machine.
 #[derive(Debug)]
 pub(crate) struct SnapshotBuilder {
     store: Arc<Store>,

@@ -1,4 +1,4 @@
-//! Who takes part in the Raft group.
+//! The ids and addresses of Raft members.
 
 use std::fmt;
 

@@ -1,7 +1,8 @@
-//! Changes who takes part, and who leads. Asked of any member, done by the leader.
+//! Membership changes and leader transfers. Any member accepts them, and the leader executes them.
 //!
-//! One voter at a time, as one log entry: old and new majorities share a member, so there is no joint configuration that
-//! a lost leader could leave half done. The leader writes it only while the membership is still the one that it judged.
+//! Each log entry changes one voter, so old and new quorums overlap, and there is no joint
+//! configuration that a failed leader could leave unfinished. The append is conditional on the
+//! membership that the leader validated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,50 +18,50 @@ use tonic::{Request, Status};
 use crate::change::Group;
 use crate::network::{Client, Moved, to_message};
 use crate::raft::{RaftMetrics, TypeConfig};
-use crate::route::{Failure, Leader, Route, judge};
+use crate::route::{Failure, Leader, Route, classify};
 use crate::{Change, ChangeError, Changed, MemberAddress, MemberId};
 
-/// How long a change is tried. Shorter than clients wait for one answer.
+/// Shorter than the clients' timeout for one attempt.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The same for one that another member forwarded, which is to hear what it was waited for.
+/// Shorter than [`CHANGE_TIMEOUT`], so that the forwarding member receives the cause of a timeout.
 const FORWARDED_TIMEOUT: Duration = Duration::from_millis(3500);
 
 /// How long the leader waits for a member to catch up or to answer before it refuses.
 const READY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a member may take to lead after it was told to.
+/// The timeout of a leader transfer.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A member that lacks no more than so many entries has caught up: under load there are always some on their way.
+/// A member with at most this lag has caught up. Under load, some entries are always in flight.
 const LAG_MAX: u64 = 128;
 
-/// A member that did not answer the leader for so long is not up. Many heartbeats, and longer than a stall of a disk.
+/// A member counts as down after this time without a response. It spans many heartbeats, and
+/// exceeds a typical disk stall.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// How often the leader looks again.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long a member that was removed is tried to be told.
+/// The timeout for notifying a removed member.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why the leader has not made a change.
 #[derive(Debug)]
-pub(crate) enum Unchanged {
-    /// Worth another try; what it waits for.
-    Again(String),
-    /// It will not.
+pub(crate) enum AttemptError {
+    /// A transient failure, with the condition to wait for.
+    Transient(String),
+    /// A failure that is not retried.
     Failed(ChangeError),
 }
 
-/// Changes who takes part. Clones are alike.
+/// Executes membership changes.
 #[derive(Clone)]
 pub(crate) struct Changer {
     route: Route,
     moved: Moved,
 }
 
-/// What a leader knows of its group at a moment.
+/// The leader's view of the membership at one moment.
 struct Observed {
     group: Group,
     up: BTreeSet<MemberId>,
@@ -93,7 +94,7 @@ impl Changer {
         false
     }
 
-    /// Makes the change, wherever the leader is.
+    /// Makes the change, forwarding it to the leader if needed.
     pub(crate) async fn change(&self, change: &Change) -> Result<Changed, ChangeError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         let led_before = self.metrics().current_leader;
@@ -105,19 +106,19 @@ impl Changer {
             let tried = match self.route.leader() {
                 Leader::Me => self.lead(change, deadline).await,
                 Leader::Other(client) => forward(client, change, deadline).await,
-                Leader::Unknown => Err(Unchanged::Again("a leader".to_owned())),
+                Leader::Unknown => Err(AttemptError::Transient("a leader".to_owned())),
             };
             match tried {
                 Ok(mut done) => {
-                    // Whoever leads in the end finds a transfer done.
+                    // The new leader always reports a transfer to itself as a no-op.
                     if let Change::TransferLeader { id } = change {
                         done.changed = led_before != Some(*id);
                     }
                     self.until_seen(change, &done, deadline).await;
                     return Ok(done);
                 }
-                Err(Unchanged::Failed(error)) => return Err(error),
-                Err(Unchanged::Again(reason)) => {
+                Err(AttemptError::Failed(error)) => return Err(error),
+                Err(AttemptError::Transient(reason)) => {
                     waits_for = reason;
                     self.route.pause(deadline).await;
                 }
@@ -126,7 +127,8 @@ impl Changer {
         Err(ChangeError::TimedOut { waited: CHANGE_TIMEOUT, waits_for })
     }
 
-    /// So that who asked this member finds the change there. A member that was removed never sees it.
+    /// Waits until the change is visible on this member, for read-your-writes. A removed member
+    /// never receives its own removal.
     async fn until_seen(&self, change: &Change, done: &Changed, deadline: Instant) {
         if matches!(change, Change::Remove { id, .. } if *id == self.route.member_id) {
             return;
@@ -139,21 +141,21 @@ impl Changer {
                 }
             }
         };
-        // It is done, seen here or not.
+        // The change is committed even if this times out.
         let _ = tokio::time::timeout_at(deadline, seen).await;
     }
 
     /// Makes a change that another member forwarded.
-    pub(crate) async fn lead_for_another(&self, change: &Change) -> Result<Changed, Unchanged> {
+    pub(crate) async fn lead_forwarded(&self, change: &Change) -> Result<Changed, AttemptError> {
         self.lead(change, Instant::now() + FORWARDED_TIMEOUT).await
     }
 
     /// Makes the change on the leader.
-    async fn lead(&self, change: &Change, deadline: Instant) -> Result<Changed, Unchanged> {
+    async fn lead(&self, change: &Change, deadline: Instant) -> Result<Changed, AttemptError> {
         let me = self.route.member_id;
         let asked = Instant::now();
         let observed = self.observe(asked)?;
-        let target = observed.group.after(change).map_err(Unchanged::Failed)?;
+        let target = observed.group.after(change).map_err(AttemptError::Failed)?;
         if let Change::TransferLeader { id } = change {
             if *id == me {
                 return Ok(Changed::NOTHING);
@@ -171,15 +173,15 @@ impl Changer {
                     self.until_quorum(&target, deadline).await?;
                 }
                 if *id == me {
-                    let heir = self.heir(&target, asked)?;
-                    return self.hand_over(heir, deadline).await;
+                    let successor = self.successor(&target, asked)?;
+                    return self.hand_over(successor, deadline).await;
                 }
             }
             Change::AddLearner { .. } | Change::TransferLeader { .. } => {}
         }
-        // The waiting took time; the group is judged again as it is now.
+        // The membership may have changed during the wait, so validate again.
         let observed = self.observe(asked)?;
-        let Some(target) = observed.group.after(change).map_err(Unchanged::Failed)? else {
+        let Some(target) = observed.group.after(change).map_err(AttemptError::Failed)? else {
             return Ok(Changed::NOTHING);
         };
         let log_index = self.append(&target, observed.precondition, deadline).await?;
@@ -195,15 +197,17 @@ impl Changer {
         self.route.raft.metrics().borrow_watched().clone()
     }
 
-    /// The group, and who of it has answered since `since`.
-    fn observe(&self, since: Instant) -> Result<Observed, Unchanged> {
+    /// The membership, and the members that have responded since `since`.
+    fn observe(&self, since: Instant) -> Result<Observed, AttemptError> {
         let metrics = self.metrics();
         if metrics.current_leader != Some(self.route.member_id) {
-            return Err(Unchanged::Again("a leader".to_owned()));
+            return Err(AttemptError::Transient("a leader".to_owned()));
         }
         let stored = &metrics.membership_config;
         if stored.log_id() != metrics.committed_membership_config.log_id() {
-            return Err(Unchanged::Again("the change before this one to be committed".to_owned()));
+            return Err(AttemptError::Transient(
+                "the change before this one to be committed".to_owned(),
+            ));
         }
         let group = group_of(&metrics);
         let heard = |id: &MemberId| is_heard(&metrics, *id, since.elapsed());
@@ -216,7 +220,7 @@ impl Changer {
     }
 
     /// Waits until a member has caught up.
-    async fn until_ready(&self, id: MemberId, deadline: Instant) -> Result<(), Unchanged> {
+    async fn until_ready(&self, id: MemberId, deadline: Instant) -> Result<(), AttemptError> {
         let asked = Instant::now();
         let until = deadline.min(asked + READY_TIMEOUT);
         loop {
@@ -227,35 +231,40 @@ impl Changer {
             }
             if Instant::now() >= until {
                 let waited = READY_TIMEOUT;
-                return Err(Unchanged::Failed(ChangeError::Behind { id, up, lag, waited }));
+                return Err(AttemptError::Failed(ChangeError::Behind { id, up, lag, waited }));
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Waits until a group's voters could decide. Each has to answer anew: one that answered a second ago may be gone.
-    async fn until_quorum(&self, target: &Group, deadline: Instant) -> Result<(), Unchanged> {
+    /// Waits until a quorum of `target` is up. Only new responses count: a voter may just have
+    /// failed.
+    async fn until_quorum(&self, target: &Group, deadline: Instant) -> Result<(), AttemptError> {
         let asked = Instant::now();
         let until = deadline.min(asked + READY_TIMEOUT);
         loop {
             match target.check_quorum(&self.observe(asked)?.up) {
                 Ok(()) => return Ok(()),
-                Err(error) if Instant::now() >= until => return Err(Unchanged::Failed(error)),
-                Err(_) => tokio::time::sleep(LOOK_AGAIN).await,
+                Err(error) if Instant::now() >= until => return Err(AttemptError::Failed(error)),
+                Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
     }
 
-    /// The voter that lacks least.
-    fn heir(&self, group: &Group, asked: Instant) -> Result<MemberId, Unchanged> {
+    /// The responsive voter with the least lag.
+    fn successor(&self, group: &Group, asked: Instant) -> Result<MemberId, AttemptError> {
         let observed = self.observe(asked)?;
         let fit = group.voters.iter().filter(|voter| observed.up.contains(voter));
-        let heir = fit.min_by_key(|voter| observed.lags.get(voter).copied().unwrap_or(u64::MAX));
-        heir.copied().ok_or_else(|| Unchanged::Again("a voter that can take the lead".to_owned()))
+        let successor =
+            fit.min_by_key(|voter| observed.lags.get(voter).copied().unwrap_or(u64::MAX));
+        successor
+            .copied()
+            .ok_or_else(|| AttemptError::Transient("a voter that can take the lead".to_owned()))
     }
 
-    /// Makes another voter lead. Always to be tried again: whoever leads then says whether it is the right one.
-    async fn hand_over(&self, to: MemberId, deadline: Instant) -> Result<Changed, Unchanged> {
+    /// Transfers leadership. Never returns `Ok`: the caller retries, and the new leader confirms
+    /// the result.
+    async fn hand_over(&self, to: MemberId, deadline: Instant) -> Result<Changed, AttemptError> {
         self.until_ready(to, deadline).await?;
         tracing::info!(%to, "handing over the lead");
         let triggered = self.route.raft.trigger().transfer_leader(to).await;
@@ -270,31 +279,31 @@ impl Changer {
                 }
             }
         };
-        // Who leads is looked at again either way.
+        // The retry checks the leader in either case.
         let _ = tokio::time::timeout_at(until, followed).await;
-        Err(Unchanged::Again(format!("member {to} to take the lead")))
+        Err(AttemptError::Transient(format!("member {to} to take the lead")))
     }
 
-    /// Writes the group into the log and waits until it is committed.
+    /// Appends the membership to the log, and waits for the commit.
     async fn append(
         &self,
         target: &Group,
         precondition: Precondition<TypeConfig>,
         deadline: Instant,
-    ) -> Result<u64, Unchanged> {
+    ) -> Result<u64, AttemptError> {
         let addresses = target
             .addresses
             .iter()
             .map(|(id, address)| (*id, MemberAddress { address: address.clone() }));
         let membership =
             Membership::new(vec![target.voters.clone()], addresses.collect::<BTreeMap<_, _>>())
-                .map_err(|error| Unchanged::Again(error.to_string()))?;
+                .map_err(|error| AttemptError::Transient(error.to_string()))?;
         let writing =
             self.route.raft.append_membership(membership, EntryPayload::Blank, [precondition]);
         let voters: Vec<_> = target.voters.iter().map(ToString::to_string).collect();
         let Ok(written) = tokio::time::timeout_at(deadline, writing).await else {
             let waits_for = format!("a majority of the voters {} to store it", voters.join(", "));
-            return Err(Unchanged::Failed(ChangeError::TimedOut {
+            return Err(AttemptError::Failed(ChangeError::TimedOut {
                 waited: CHANGE_TIMEOUT,
                 waits_for,
             }));
@@ -304,14 +313,14 @@ impl Changer {
             Err(RaftError::APIError(
                 error @ (ClientWriteError::ChangeMembershipError(_)
                 | ClientWriteError::PreconditionFailed(_)),
-            )) => Err(Unchanged::Again(error.to_string())),
-            Err(RaftError::APIError(_)) => Err(Unchanged::Again("a leader".to_owned())),
+            )) => Err(AttemptError::Transient(error.to_string())),
+            Err(RaftError::APIError(_)) => Err(AttemptError::Transient("a leader".to_owned())),
             Err(RaftError::Fatal(fatal)) => Err(stopped(&fatal)),
         }
     }
 
-    /// Tells a member that it takes part no more, so that it ends and is not asked any longer. Nobody waits for it: one that
-    /// does not hear this finds out by itself (`removal`).
+    /// Notifies a removed member, so that it exits and clients stop using it. Best effort:
+    /// `removal` handles a lost notice.
     fn notify_removed(&self, id: MemberId, address: &str, log_index: u64) {
         let (client, message) = (self.route.client(id, address), to_message(&log_index));
         let (Ok(mut client), Ok(message)) = (client, message) else { return };
@@ -329,26 +338,28 @@ async fn forward(
     mut client: Client,
     change: &Change,
     deadline: Instant,
-) -> Result<Changed, Unchanged> {
-    let again = |status: Status| match judge(&status) {
-        Failure::Again => Unchanged::Again(status.message().to_owned()),
-        Failure::Stopped(reason) => Unchanged::Failed(ChangeError::Stopped { reason }),
+) -> Result<Changed, AttemptError> {
+    let again = |status: Status| match classify(&status) {
+        Failure::Transient => AttemptError::Transient(status.message().to_owned()),
+        Failure::Stopped(reason) => AttemptError::Failed(ChangeError::Stopped { reason }),
     };
     let message = to_message(change).map_err(again)?;
     let mut request = Request::new(message);
     request.set_timeout(deadline.saturating_duration_since(Instant::now()));
     let answer = client.change_membership(request).await.map_err(again)?;
     let answer: pb::RaftMessage = answer.into_inner();
-    let answer: Result<Changed, ChangeError> = serde_json::from_slice(&answer.payload)
-        .map_err(|error| Unchanged::Failed(ChangeError::Stopped { reason: error.to_string() }))?;
-    answer.map_err(Unchanged::Failed)
+    let answer: Result<Changed, ChangeError> =
+        serde_json::from_slice(&answer.payload).map_err(|error| {
+            AttemptError::Failed(ChangeError::Stopped { reason: error.to_string() })
+        })?;
+    answer.map_err(AttemptError::Failed)
 }
 
-fn stopped(fatal: &dyn std::fmt::Display) -> Unchanged {
-    Unchanged::Failed(ChangeError::Stopped { reason: fatal.to_string() })
+fn stopped(fatal: &dyn std::fmt::Display) -> AttemptError {
+    AttemptError::Failed(ChangeError::Stopped { reason: fatal.to_string() })
 }
 
-/// The group as a member knows it.
+/// The membership in a member's metrics.
 fn group_of(metrics: &RaftMetrics) -> Group {
     let membership = metrics.membership_config.membership();
     Group {
@@ -357,7 +368,7 @@ fn group_of(metrics: &RaftMetrics) -> Group {
     }
 }
 
-/// Whether a member knows of a change that was made, or of one after it.
+/// Whether a member has received this change or a later one.
 fn is_seen(change: &Change, done: &Changed, metrics: &RaftMetrics) -> bool {
     if let Change::TransferLeader { id } = change {
         return metrics.current_leader == Some(*id);
@@ -367,12 +378,12 @@ fn is_seen(change: &Change, done: &Changed, metrics: &RaftMetrics) -> bool {
     is_later || matches!(group_of(metrics).after(change), Ok(None))
 }
 
-/// Whether a member answers the leader whose metrics these are.
+/// Whether a member is responding, according to the leader's `metrics`.
 pub(crate) fn is_up(metrics: &RaftMetrics, id: MemberId) -> bool {
     is_heard(metrics, id, SILENCE_MAX)
 }
 
-/// Whether a majority of the voters has answered the leader whose metrics these are, lately enough.
+/// Whether a quorum has responded recently, according to the leader's `metrics`.
 pub(crate) fn is_followed(metrics: &RaftMetrics, within: Duration) -> bool {
     let membership = metrics.membership_config.membership();
     let answering = membership.voter_ids().filter(|id| is_heard(metrics, *id, within)).count();
@@ -384,7 +395,7 @@ fn is_heard(metrics: &RaftMetrics, id: MemberId, within: Duration) -> bool {
     id == metrics.id || heard().is_some_and(|at| at.elapsed() <= within)
 }
 
-/// Entries of the leader's log that a member is not known to hold; none when nothing is known of it.
+/// The number of entries by which a member trails the leader, if known.
 pub(crate) fn lag(metrics: &RaftMetrics, id: MemberId) -> Option<u64> {
     if id == metrics.id {
         return Some(0);

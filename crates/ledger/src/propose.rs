@@ -1,4 +1,5 @@
-//! Takes commands into the log. What arrives while entries are under way shares the next entry.
+//! Appends commands to the log. Proposals that arrive while entries are in flight are batched into
+//! the next entry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,29 +14,29 @@ use tonic::Request;
 
 use crate::ProposeError;
 use crate::entry::{Applied, Batch, Encoded};
-use crate::route::{Failure, Leader, Route, judge};
+use crate::route::{Failure, Leader, Route, classify};
 use crate::view::View;
 
 /// Commands in one proposal, and in one log entry.
 pub(crate) const COMMANDS_MAX: usize = 2048;
 
-/// Bytes of commands in one proposal: the largest config drive twice over.
+/// The size limit of a proposal: twice the largest config drive.
 pub(crate) const PROPOSAL_BYTES_MAX: usize = 4 << 20;
 
-/// Levels of objects and lists in a command. JSON of more than 127 is written and cannot be read again, and what a command
-/// brings stands some levels deeper in events and in the state.
+/// The nesting limit of a command. JSON deeper than 127 levels can be written but not parsed, and
+/// events and the state nest a command's data a few levels deeper.
 const LEVELS_MAX: usize = 96;
 
-/// An entry takes no further proposal from here on, so that a flush stays short.
+/// The size at which batching stops, to keep flushes short.
 const ENTRY_BYTES_TARGET: usize = 512 << 10;
 
-/// Entries under way. With fewer, a disk with a slow flush starves; with more, entries get small.
-const ENTRIES_UNDER_WAY_MAX: usize = 4;
+/// The limit on entries in flight. Fewer starve a disk with slow flushes; more make entries small.
+const ENTRIES_IN_FLIGHT_MAX: usize = 4;
 
-/// Memory for proposals that wait. Beyond it callers wait.
+/// The memory limit of queued proposals. Beyond it, callers get backpressure.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
-/// Proposals that wait. Reached only by tiny ones.
+/// The queue's capacity, which only tiny proposals reach.
 const WAITING_MAX: usize = 65_536;
 
 /// Commands that were committed and applied on this member.
@@ -50,13 +51,12 @@ pub(crate) struct Committed {
 pub(crate) enum Refused {
     /// This member does not lead.
     NotLeader,
-    /// As for its own.
     Failed(ProposeError),
 }
 
 struct Proposal {
     commands: Vec<Encoded>,
-    /// From another member, which looks for the leader itself.
+    /// Forwarded by another member, which handles leader changes itself.
     forwarded: bool,
     answer: oneshot::Sender<Result<Committed, Refused>>,
     _waiting: OwnedSemaphorePermit,
@@ -110,7 +110,8 @@ impl Proposer {
             return Err(Refused::Failed(ProposeError::TooDeep { levels_max: LEVELS_MAX }));
         }
         let proposing = self.enqueue(commands, size_bytes, forwarded);
-        // The packer keeps the time of what it has taken; this bounds the wait before that.
+        // The packer times out the proposals that it has dequeued. This also bounds the time in the
+        // queue.
         match tokio::time::timeout(self.timeout * 2, proposing).await {
             Ok(Some(answer)) => answer,
             Ok(None) => Err(Refused::Failed(ProposeError::Stopped {
@@ -138,7 +139,7 @@ impl Proposer {
 impl Packer {
     /// Runs until the ledger is shut down.
     pub(crate) async fn run(mut self, shutdown: CancellationToken) {
-        let under_way = Arc::new(Semaphore::new(ENTRIES_UNDER_WAY_MAX));
+        let under_way = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT_MAX));
         let mut left_over = None;
         loop {
             let slot = Arc::clone(&under_way).acquire_owned();
@@ -160,7 +161,7 @@ impl Packer {
         }
     }
 
-    /// The proposals for the next entry: all that wait, up to the bounds.
+    /// Dequeues as many proposals as fit into the next entry.
     async fn next(&mut self, left_over: &mut Option<Proposal>) -> Option<Vec<Proposal>> {
         let first = match left_over.take() {
             Some(proposal) => proposal,
@@ -187,8 +188,8 @@ impl Packer {
 }
 
 impl Worker {
-    /// Tries until the proposals are applied here or the time is over. That is safe also when it is not known whether
-    /// the last try succeeded: a repeat gets the first outcome, or is refused when that may be forgotten.
+    /// Retries until the proposals are applied locally or time out. This is safe after an ambiguous
+    /// failure: a retry gets the first outcome, or is rejected if that outcome may have expired.
     async fn commit(&self, mut proposals: Vec<Proposal>) {
         let deadline = Instant::now() + self.timeout;
         let mut sent = false;
@@ -209,19 +210,19 @@ impl Worker {
             match tried.await {
                 Ok(Ok(committed)) => return answer(proposals, committed),
                 Ok(Err(Failure::Stopped(reason))) => break ProposeError::Stopped { reason },
-                Ok(Err(Failure::Again)) if Instant::now() < deadline => {
+                Ok(Err(Failure::Transient)) if Instant::now() < deadline => {
                     self.route.pause(deadline).await;
                 }
-                Ok(Err(Failure::Again)) | Err(_) if sent => {
+                Ok(Err(Failure::Transient)) | Err(_) if sent => {
                     break ProposeError::TimedOut { waited: self.timeout };
                 }
-                Ok(Err(Failure::Again)) | Err(_) => {
+                Ok(Err(Failure::Transient)) | Err(_) => {
                     break ProposeError::NoLeader { waited: self.timeout };
                 }
             }
         };
         for proposal in proposals {
-            // A caller that left needs no answer.
+            // The caller may have cancelled.
             let _ = proposal.answer.send(Err(Refused::Failed(failure.clone())));
         }
     }
@@ -237,7 +238,7 @@ impl Worker {
         match leader {
             Leader::Me => self.write(proposals).await,
             Leader::Other(client) => self.forward(client, proposals).await,
-            Leader::Unknown => Err(Failure::Again),
+            Leader::Unknown => Err(Failure::Transient),
         }
     }
 
@@ -251,7 +252,7 @@ impl Worker {
             }
             Err(RaftError::APIError(
                 ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_),
-            )) => Err(Failure::Again),
+            )) => Err(Failure::Transient),
             Err(error) => Err(Failure::Stopped(error.to_string())),
         }
     }
@@ -265,7 +266,7 @@ impl Worker {
         let commands = commands.map(|command| command.json().clone()).collect();
         let mut request = Request::new(pb::ForwardRequest { commands });
         request.set_timeout(self.timeout);
-        let response = client.forward(request).await.map_err(|status| judge(&status))?;
+        let response = client.forward(request).await.map_err(|status| classify(&status))?;
         let response = response.into_inner();
         let outcomes = serde_json::from_slice(&response.outcomes).map_err(|error| {
             Failure::Stopped(format!("this member cannot read the leader's outcomes: {error}"))
@@ -286,7 +287,7 @@ fn size_bytes(commands: &[Encoded]) -> usize {
 
 fn refuse_forwarded(proposals: &mut Vec<Proposal>) {
     for proposal in proposals.extract_if(.., |proposal| proposal.forwarded) {
-        // A caller that left needs no answer.
+        // The caller may have cancelled.
         let _ = proposal.answer.send(Err(Refused::NotLeader));
     }
 }
@@ -298,7 +299,7 @@ fn answer(proposals: Vec<Proposal>, committed: Committed) {
     for proposal in proposals {
         let outcomes = outcomes.by_ref().take(proposal.commands.len()).collect();
         let applied = Applied { outcomes, revision: applied.revision };
-        // A caller that left needs no answer.
+        // The caller may have cancelled.
         let _ = proposal.answer.send(Ok(Committed { applied, log_index }));
     }
 }

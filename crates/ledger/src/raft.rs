@@ -7,7 +7,7 @@ use crate::machine::StateMachine;
 use crate::{MemberAddress, MemberId};
 
 openraft::declare_raft_types!(
-    /// What the log holds, and who takes part. At most one leader a term, as in the Raft paper.
+    /// The entry and member types. Each term has at most one leader, as in the Raft paper.
     pub(crate) TypeConfig:
         D = Batch,
         R = Applied,

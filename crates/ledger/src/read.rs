@@ -19,28 +19,28 @@ use tonic::Request;
 use crate::ReadError;
 use crate::network::{from_message, to_message};
 use crate::raft::{TypeConfig, Vote};
-use crate::route::{Failure, Leader, Route, judge};
+use crate::route::{Failure, Leader, Route, classify};
 use crate::view::View;
 
-/// Reads that wait for the next confirmation. Beyond it callers wait.
+/// The capacity of the queue of reads. Beyond it, callers get backpressure.
 const WAITING_MAX: usize = 65_536;
 
-/// How long a voter has to answer the leader.
+/// The timeout of a voter's confirmation.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Answer = oneshot::Sender<Result<(), ReadError>>;
 
-/// Asks for confirmations. Clones share the queue.
+/// Requests read confirmations. Clones share the queue.
 #[derive(Clone)]
 pub(crate) struct Reader {
     queue: mpsc::Sender<Answer>,
-    /// When the newest confirmation was asked for.
+    /// The start time of the latest successful confirmation.
     confirmed_at: watch::Receiver<Option<Instant>>,
     route: Route,
     view: View,
 }
 
-/// Gets the confirmations.
+/// The background task that confirms queued reads.
 pub(crate) struct Confirmer {
     queue: mpsc::Receiver<Answer>,
     confirmed_at: watch::Sender<Option<Instant>>,
@@ -68,13 +68,13 @@ impl Reader {
         answered.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    /// Whether a confirmation was given that was asked for less than `bound` ago.
+    /// Whether a successful confirmation started less than `bound` ago.
     pub(crate) fn is_confirmed_within(&self, bound: Duration) -> bool {
         self.confirmed_at.borrow().is_some_and(|asked| asked.elapsed() < bound)
     }
 
-    /// Whether nobody can have been told what this member has not applied: it leads a group of one, without learners, and has
-    /// applied all from before it led and from before it was alone.
+    /// Whether a local read is linearizable: this member leads a cluster of one, without learners,
+    /// and has applied all entries of earlier terms and memberships.
     fn is_alone(&self) -> bool {
         let Some(applied) = self.view.reached().last_applied else { return false };
         let metrics = self.route.raft.metrics();
@@ -105,7 +105,7 @@ impl Confirmer {
             };
             let Some(confirmed) = confirmed else { return };
             for answer in waiting.drain(..) {
-                // A caller that left needs no answer.
+                // The caller may have cancelled.
                 let _ = answer.send(confirmed.clone());
             }
         }
@@ -121,10 +121,10 @@ impl Confirmer {
                     return Ok(());
                 }
                 Ok(Err(Failure::Stopped(reason))) => return Err(ReadError::Stopped { reason }),
-                Ok(Err(Failure::Again)) if Instant::now() < deadline => {
+                Ok(Err(Failure::Transient)) if Instant::now() < deadline => {
                     self.route.pause(deadline).await;
                 }
-                Ok(Err(Failure::Again)) | Err(_) => {
+                Ok(Err(Failure::Transient)) | Err(_) => {
                     return Err(ReadError::NoLeader { waited: self.timeout });
                 }
             }
@@ -140,10 +140,11 @@ impl Confirmer {
             Leader::Other(mut client) => {
                 let mut request = Request::new(pb::ReadIndexRequest {});
                 request.set_timeout(self.timeout);
-                let answer = client.read_index(request).await.map_err(|status| judge(&status))?;
+                let answer =
+                    client.read_index(request).await.map_err(|status| classify(&status))?;
                 answer.into_inner().log_index
             }
-            Leader::Unknown => return Err(Failure::Again),
+            Leader::Unknown => return Err(Failure::Transient),
         };
         let Some(index) = index else { return Ok(()) };
         if self.view.until(|reached| reached.covers(index)).await {
@@ -154,25 +155,28 @@ impl Confirmer {
     }
 }
 
-/// On the leader: the index that a read must wait for, after a majority has said that nobody else leads.
+/// On the leader, returns the index that a read must wait for, once a quorum has confirmed its
+/// leadership.
 pub(crate) async fn read_index(route: &Route) -> Result<u64, Failure> {
-    // Before the index: whoever leads by a later vote than this one finds it known to a majority.
+    // Read the vote before the index: any later leader's vote is known to a quorum, and is detected
+    // below.
     let vote = route.raft.server_metrics().borrow_watched().vote;
     let read = route.raft.get_read_log_id(LinearizerOption::new(None, true)).await;
     let index = match read {
         Ok((read, _applied)) => read.index(),
-        Err(RaftError::APIError(_)) => return Err(Failure::Again),
+        Err(RaftError::APIError(_)) => return Err(Failure::Transient),
         Err(RaftError::Fatal(fatal)) => return Err(Failure::Stopped(fatal.to_string())),
     };
     confirm_vote(route, vote).await?;
     Ok(index)
 }
 
-/// Asks the voters, now, whether they know of a later vote; returns once a majority does not.
+/// Confirms with fresh requests that a quorum has seen no later vote.
 ///
-/// openraft would do this by itself, but takes the answer to an earlier message for one to the last that holds no entries
-/// (0.10.0-alpha.37, `InflightAppendQueue::drain_acked`): a leader that stood still while another was elected then believes
-/// that it leads. Pre-votes change nothing, and their answers hold the voter's own vote.
+/// openraft's own check mistakes the response to an earlier message for one to the last message
+/// without entries (0.10.0-alpha.37, `InflightAppendQueue::drain_acked`). A leader that was paused
+/// during an election would then believe that it still leads. Pre-votes have no side effects, and
+/// their responses carry the voter's own vote.
 async fn confirm_vote(route: &Route, vote: Vote) -> Result<(), Failure> {
     let voters: BTreeMap<_, _> = {
         let metrics = route.raft.metrics();
@@ -182,7 +186,7 @@ async fn confirm_vote(route: &Route, vote: Vote) -> Result<(), Failure> {
         membership.voter_ids().map(|id| (id, address(id).unwrap_or_default())).collect()
     };
     let question = to_message(&VoteRequest::<TypeConfig>::new(vote, None));
-    let question = question.map_err(|status| judge(&status))?;
+    let question = question.map_err(|status| classify(&status))?;
     let others = voters.iter().filter(|(id, _)| **id != route.member_id);
     let mut answers: FuturesUnordered<_> = others
         .filter_map(|(id, address)| route.client(*id, address).ok())
@@ -194,15 +198,15 @@ async fn confirm_vote(route: &Route, vote: Vote) -> Result<(), Failure> {
         .collect();
     let mut agreed = usize::from(voters.contains_key(&route.member_id));
     while agreed <= voters.len() / 2 {
-        let Some(answer) = answers.next().await else { return Err(Failure::Again) };
-        // A voter that does not answer, or not in words that are known, says nothing; the others may be enough.
+        let Some(answer) = answers.next().await else { return Err(Failure::Transient) };
+        // Skip a failed or undecodable response; the other voters may still form a quorum.
         let answer = answer.and_then(|answer| from_message(answer.get_ref()));
         let answer: VoteResponse<TypeConfig> = match answer {
             Ok(answer) => answer,
             Err(_) => continue,
         };
         if answer.vote.leader_id.term > vote.leader_id.term {
-            return Err(Failure::Again);
+            return Err(Failure::Transient);
         }
         agreed += 1;
     }

@@ -1,7 +1,7 @@
-//! How a member finds out that it was removed.
+//! Detects that this member was removed.
 //!
-//! Nothing is sent to it any more from then on, and the leader's notice may not reach it. It would wait for a leader for
-//! ever, and pass on what it is asked to a cluster whose answers it never sees.
+//! A removed member receives no more entries, and the leader's notice may be lost. Without this
+//! check it would wait for a leader forever, and forward commands whose results it never sees.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,15 +12,15 @@ use tokio_util::sync::CancellationToken;
 use crate::MemberId;
 use crate::form::{Role, ask};
 use crate::route::Route;
-use crate::standing::Seat;
+use crate::standing::MemberIdentity;
 
-/// How often a member looks whether it hears a leader, and asks the others what it is if it does not.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// The interval at which a member without a leader queries its peers for its role.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Ends a member's part when the others say that it has none.
+/// Stops this member once its peers report that it was removed.
 pub(crate) struct Removal {
     pub(crate) route: Route,
-    pub(crate) seat: Seat,
+    pub(crate) identity: MemberIdentity,
 }
 
 impl Removal {
@@ -39,14 +39,15 @@ impl Removal {
                 let roles = ask(&self.route, &others).await;
                 let told = |role: Role| roles.values().any(|told| *told == Ok(role));
                 if told(Role::Stranger) && !told(Role::Voter) && !told(Role::Learner) {
-                    return self.seat.refuse(removed(self.route.member_id));
+                    return self.identity.refuse(removed(self.route.member_id));
                 }
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Whom to ask: nobody while there is a leader, or before this one knows that it is a member.
+    /// The peers to query. Empty while there is a leader, or until this member's addition is
+    /// committed.
     fn others_without_leader(&self) -> BTreeMap<MemberId, String> {
         let metrics = self.route.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -61,7 +62,7 @@ impl Removal {
     }
 }
 
-/// What a member is told that takes part no more.
+/// The error message of a removed member.
 pub(crate) fn removed(id: MemberId) -> String {
     format!(
         "member {id} was removed from the cluster; stop it, and empty its directory before it is added again"

@@ -1,4 +1,4 @@
-//! Where the leader is, and how to wait for one.
+//! Finds the leader, or waits for one.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -12,10 +12,9 @@ use crate::membership::is_followed;
 use crate::network::{BadAddress, Client, Clients};
 use crate::raft::{Raft, RaftMetrics};
 
-/// How often a member that follows no leader looks again.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Knows the way to the leader. Clones share connections.
+/// Routes requests to the leader. Clones share connections.
 #[derive(Clone)]
 pub(crate) struct Route {
     pub(crate) member_id: MemberId,
@@ -23,25 +22,23 @@ pub(crate) struct Route {
     clients: Clients,
     /// How long a leader may be silent before it counts as gone.
     silence_max: Duration,
-    /// When one spoke to this member last.
+    /// The time of the last message from a leader.
     heard: Arc<Mutex<Option<Instant>>>,
 }
 
-/// Who leads, as far as this member knows.
+/// The leader, as far as this member knows.
 pub(crate) enum Leader {
-    /// This member.
     Me,
-    /// Another one.
     Other(Client),
-    /// Nobody, or somebody without a usable address.
+    /// There is no leader, or its address is invalid.
     Unknown,
 }
 
-/// Why something that only a leader can do was not done.
+/// The failure of an operation that needs the leader.
 #[derive(Debug, Clone)]
 pub(crate) enum Failure {
-    /// There is none, or it changed meanwhile: worth another try.
-    Again,
+    /// There is no leader, or it has changed.
+    Transient,
     /// This member has stopped.
     Stopped(String),
 }
@@ -56,16 +53,17 @@ impl Route {
         Self { member_id, raft, clients, silence_max, heard: Arc::default() }
     }
 
-    /// Notes that a leader has spoken to this member.
-    pub(crate) fn hear(&self) {
+    /// Records contact from a leader.
+    pub(crate) fn record_leader_contact(&self) {
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
-    /// The leader, unless it is gone: Raft names the last one until there is another.
+    /// The leader, unless contact with it is lost. Raft reports the last leader until another is
+    /// elected.
     pub(crate) fn present_leader(&self, metrics: &RaftMetrics) -> Option<MemberId> {
         let heard = *self.heard.lock().unwrap_or_else(PoisonError::into_inner);
         let is_heard = heard.is_some_and(|at| at.elapsed() <= self.silence_max);
-        // Who was elected just now has heard the leader before it, and may have no answers yet.
+        // A new leader may have no responses yet, but has had recent contact with its predecessor.
         metrics.current_leader.filter(|leader| {
             is_heard || (*leader == self.member_id && is_followed(metrics, self.silence_max))
         })
@@ -75,7 +73,7 @@ impl Route {
         self.clients.client(id, address)
     }
 
-    /// Whom to ask for what only a leader can do. It may be gone: then the question fails, and is to be asked again.
+    /// The last known leader. It may be down, so the caller must retry a failed request.
     pub(crate) fn leader(&self) -> Leader {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -95,11 +93,11 @@ impl Route {
         }
     }
 
-    /// Waits a little, or until the leader may be another one.
+    /// Waits briefly before a retry, or until the leader may have changed.
     pub(crate) async fn pause(&self, deadline: Instant) {
         let mut changes = self.raft.server_metrics();
-        let until = deadline.min(Instant::now() + LOOK_AGAIN);
-        // Either ending is a reason to look again.
+        let until = deadline.min(Instant::now() + POLL_INTERVAL);
+        // A change and a timeout both lead to another check.
         let _ = tokio::time::timeout_at(until, changes.changed()).await;
     }
 
@@ -111,13 +109,13 @@ impl Route {
     }
 }
 
-/// What an answer of the leader's means for the question.
-pub(crate) fn judge(status: &Status) -> Failure {
+/// Classifies an error from the leader as transient or fatal.
+pub(crate) fn classify(status: &Status) -> Failure {
     match status.code() {
         Code::InvalidArgument => Failure::Stopped(format!(
             "the leader cannot decode this member's request: {}",
             status.message()
         )),
-        _ => Failure::Again,
+        _ => Failure::Transient,
     }
 }

@@ -1,11 +1,11 @@
-//! Whether a member may take part, and the file in its data directory that remembers it.
+//! A member's admission to the cluster, and the file that records it.
 //!
-//! A member that lost its disk has forgotten what it voted for and acknowledged: were it to come back under its old id,
-//! a majority could be made that knows nothing of committed entries. So a member writes its id down before it takes part
-//! for the first time, and one that has no such file asks the others first (`form`).
+//! A member that lost its disk has forgotten its votes and acknowledgements. If it returned under
+//! its old id, it could form a quorum that lacks committed entries. A member therefore stores its
+//! id before it first participates, and one without that file queries its peers first (`form`).
 //!
-//! The file also names the history that the member belongs to. After a restart its state knows it only once the log has been
-//! applied, and by then it may have voted in a cluster that was restored meanwhile.
+//! The file also holds the history id. After a restart, the state has that id only once the log is
+//! applied, and by then the member could have voted in a cluster that was restored meanwhile.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,14 +24,13 @@ const FORMAT: u8 = 1;
 /// Its name in the data directory.
 const FILE: &str = "member";
 
-/// Whether this member may take part.
+/// Whether this member may participate in Raft.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Standing {
-    /// Its directory is new; what it waits for.
+pub(crate) enum Admission {
+    /// The data directory is new. Holds the condition that the member waits for.
     Waits(String),
-    /// It takes part.
     Admitted,
-    /// It must not take part, and why.
+    /// Holds the reason.
     Refused(String),
 }
 
@@ -39,22 +38,22 @@ pub(crate) enum Standing {
 struct Identity {
     format: u8,
     member_id: MemberId,
-    /// None until the cluster has a name.
+    /// `None` until the cluster has an id.
     history: Option<String>,
 }
 
-/// A member's standing, on disk and in memory. Clones share it.
+/// A member's id, history id and admission, on disk and in memory. Clones share them.
 #[derive(Debug, Clone)]
-pub(crate) struct Seat {
+pub(crate) struct MemberIdentity {
     dir: Arc<Path>,
     member_id: MemberId,
-    standing: Arc<watch::Sender<Standing>>,
+    admission: Arc<watch::Sender<Admission>>,
     history: Arc<watch::Sender<Option<String>>>,
     /// Held while the file is written.
     writing: Arc<Mutex<()>>,
 }
 
-/// The cluster, and the restoration that its history went through last: what tells histories apart.
+/// The history id: the cluster id, and the id of the most recent restore if there was one.
 pub(crate) fn history_of(state: &State) -> Option<String> {
     let cluster_id = state.cluster_id()?;
     Some(match state.restored() {
@@ -63,8 +62,8 @@ pub(crate) fn history_of(state: &State) -> Option<String> {
     })
 }
 
-impl Seat {
-    /// The seat of `member_id` in its data directory, which must exist.
+impl MemberIdentity {
+    /// Loads the identity from the data directory, which must exist.
     pub(crate) fn open(dir: &Path, member_id: MemberId) -> Result<Self, OpenError> {
         let recorded = read(&dir.join(FILE))
             .map_err(|source| OpenError::DataDir { path: dir.to_owned(), source })?;
@@ -79,26 +78,26 @@ impl Seat {
                 ),
             });
         }
-        let standing = match recorded {
-            Some(_) => Standing::Admitted,
-            None => Standing::Waits("the other members' answer".to_owned()),
+        let admission = match recorded {
+            Some(_) => Admission::Admitted,
+            None => Admission::Waits("the other members' answer".to_owned()),
         };
         Ok(Self {
             dir: dir.into(),
             member_id,
-            standing: Arc::new(watch::Sender::new(standing)),
+            admission: Arc::new(watch::Sender::new(admission)),
             history: Arc::new(watch::Sender::new(recorded.and_then(|recorded| recorded.history))),
             writing: Arc::default(),
         })
     }
 
-    /// The history that the member belongs to; none while it knows none.
+    /// The history id, once it is known.
     pub(crate) fn history(&self) -> watch::Receiver<Option<String>> {
         self.history.subscribe()
     }
 
-    /// Writes down which history the member belongs to.
-    pub(crate) fn belongs_to(&self, history: &str) -> io::Result<()> {
+    /// Stores the history id durably.
+    pub(crate) fn store_history(&self, history: &str) -> io::Result<()> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         if self.history.borrow().as_deref() == Some(history) {
             return Ok(());
@@ -108,39 +107,39 @@ impl Seat {
         Ok(())
     }
 
-    pub(crate) fn standing(&self) -> watch::Receiver<Standing> {
-        self.standing.subscribe()
+    pub(crate) fn admission(&self) -> watch::Receiver<Admission> {
+        self.admission.subscribe()
     }
 
-    /// Lets the member take part, for good: the file is on disk when this returns.
+    /// Admits the member permanently. The file is durable when this returns.
     pub(crate) fn admit(&self) -> io::Result<()> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         self.write(self.history.borrow().clone())?;
-        self.standing.send_if_modified(|standing| match standing {
-            Standing::Waits(_) => {
-                *standing = Standing::Admitted;
+        self.admission.send_if_modified(|admission| match admission {
+            Admission::Waits(_) => {
+                *admission = Admission::Admitted;
                 true
             }
-            Standing::Admitted | Standing::Refused(_) => false,
+            Admission::Admitted | Admission::Refused(_) => false,
         });
         Ok(())
     }
 
-    /// Says what is waited for.
+    /// Publishes and logs the condition that admission waits for.
     pub(crate) fn waits_for(&self, what: String) {
-        self.standing.send_if_modified(|standing| match standing {
-            Standing::Waits(before) if *before != what => {
+        self.admission.send_if_modified(|admission| match admission {
+            Admission::Waits(before) if *before != what => {
                 tracing::warn!(member.id = %self.member_id, "not taking part yet: waiting for {what}");
                 *before = what;
                 true
             }
-            Standing::Waits(_) | Standing::Admitted | Standing::Refused(_) => false,
+            Admission::Waits(_) | Admission::Admitted | Admission::Refused(_) => false,
         });
     }
 
     fn write(&self, history: Option<String>) -> io::Result<()> {
-        let identity = Identity { format: FORMAT, member_id: self.member_id, history };
-        checked_file::replace(&self.dir.join(FILE), &serde_json::to_vec(&identity)?)
+        let stored = Identity { format: FORMAT, member_id: self.member_id, history };
+        checked_file::replace(&self.dir.join(FILE), &serde_json::to_vec(&stored)?)
     }
 
     /// Ends taking part if the state is that of another cluster than the configured one.
@@ -153,16 +152,16 @@ impl Seat {
         }
     }
 
-    /// Ends taking part.
+    /// Bars the member from participating.
     pub(crate) fn refuse(&self, reason: String) {
-        self.standing.send_replace(Standing::Refused(reason));
+        self.admission.send_replace(Admission::Refused(reason));
     }
 }
 
 /// The member to which a data directory belongs.
 pub(crate) fn owner_of(dir: &Path) -> io::Result<MemberId> {
-    let identity = read(&dir.join(FILE))?;
-    identity.map(|it| it.member_id).ok_or_else(|| io::Error::other("it holds no member's data"))
+    let stored = read(&dir.join(FILE))?;
+    stored.map(|it| it.member_id).ok_or_else(|| io::Error::other("it holds no member's data"))
 }
 
 fn read(path: &Path) -> io::Result<Option<Identity>> {
@@ -171,66 +170,66 @@ fn read(path: &Path) -> io::Result<Option<Identity>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
-    let identity: Identity = serde_json::from_slice(&bytes).map_err(|error| {
+    let stored: Identity = serde_json::from_slice(&bytes).map_err(|error| {
         io::Error::other(format!(
             "{} is damaged ({error}); delete it, and the member writes it again",
             path.display()
         ))
     })?;
-    if identity.format != FORMAT {
+    if stored.format != FORMAT {
         return Err(io::Error::other(format!(
             "format {} of {FILE} is unknown, {FORMAT} is known; upgrade this member",
-            identity.format
+            stored.format
         )));
     }
-    Ok(Some(identity))
+    Ok(Some(stored))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn standing(seat: &Seat) -> Standing {
-        seat.standing().borrow().clone()
+    fn admission(identity: &MemberIdentity) -> Admission {
+        identity.admission().borrow().clone()
     }
 
     #[test]
-    fn a_member_that_was_admitted_is_admitted_again() {
+    fn admission_survives_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let seat = Seat::open(dir.path(), MemberId(3)).unwrap();
-        assert!(matches!(standing(&seat), Standing::Waits(_)));
-        seat.admit().unwrap();
-        assert_eq!(standing(&seat), Standing::Admitted);
-        let seat = Seat::open(dir.path(), MemberId(3)).unwrap();
-        assert_eq!(standing(&seat), Standing::Admitted);
+        let identity = MemberIdentity::open(dir.path(), MemberId(3)).unwrap();
+        assert!(matches!(admission(&identity), Admission::Waits(_)));
+        identity.admit().unwrap();
+        assert_eq!(admission(&identity), Admission::Admitted);
+        let identity = MemberIdentity::open(dir.path(), MemberId(3)).unwrap();
+        assert_eq!(admission(&identity), Admission::Admitted);
     }
 
     #[test]
-    fn a_member_knows_its_history_from_the_start() {
+    fn history_id_survives_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let seat = Seat::open(dir.path(), MemberId(3)).unwrap();
-        seat.admit().unwrap();
-        assert_eq!(*seat.history().borrow(), None);
-        seat.belongs_to("cluster").unwrap();
-        seat.admit().unwrap();
-        let seat = Seat::open(dir.path(), MemberId(3)).unwrap();
-        assert_eq!(seat.history().borrow().as_deref(), Some("cluster"));
+        let identity = MemberIdentity::open(dir.path(), MemberId(3)).unwrap();
+        identity.admit().unwrap();
+        assert_eq!(*identity.history().borrow(), None);
+        identity.store_history("cluster").unwrap();
+        identity.admit().unwrap();
+        let identity = MemberIdentity::open(dir.path(), MemberId(3)).unwrap();
+        assert_eq!(identity.history().borrow().as_deref(), Some("cluster"));
     }
 
     #[test]
-    fn a_directory_belongs_to_one_member() {
+    fn rejects_directory_of_another_member() {
         let dir = tempfile::tempdir().unwrap();
-        Seat::open(dir.path(), MemberId(3)).unwrap().admit().unwrap();
-        let error = Seat::open(dir.path(), MemberId(4)).unwrap_err().to_string();
+        MemberIdentity::open(dir.path(), MemberId(3)).unwrap().admit().unwrap();
+        let error = MemberIdentity::open(dir.path(), MemberId(4)).unwrap_err().to_string();
         assert!(error.contains("is the directory of member 3"), "{error}");
     }
 
     #[test]
-    fn who_was_refused_stays_refused() {
+    fn admit_does_not_override_refusal() {
         let dir = tempfile::tempdir().unwrap();
-        let seat = Seat::open(dir.path(), MemberId(3)).unwrap();
-        seat.refuse("removed".to_owned());
-        seat.admit().unwrap();
-        assert_eq!(standing(&seat), Standing::Refused("removed".to_owned()));
+        let identity = MemberIdentity::open(dir.path(), MemberId(3)).unwrap();
+        identity.refuse("removed".to_owned());
+        identity.admit().unwrap();
+        assert_eq!(admission(&identity), Admission::Refused("removed".to_owned()));
     }
 }

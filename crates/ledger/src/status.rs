@@ -1,18 +1,17 @@
-//! What a member knows of itself and of the others.
+//! The status of a member and its peers.
 
 use serde::{Deserialize, Serialize};
 
 use crate::MemberId;
 use crate::membership::{is_up, lag};
 use crate::raft::RaftMetrics;
-use crate::standing::Standing;
+use crate::standing::Admission;
 
 /// A member's own view of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
-    /// The member that was asked.
     pub member_id: MemberId,
-    /// The leader that it hears, or itself while a majority answers it.
+    /// The leader that it has contact with, or itself while a quorum responds.
     pub leader: Option<MemberId>,
     /// The Raft term.
     pub term: u64,
@@ -24,9 +23,9 @@ pub struct Status {
     pub applied_index: Option<u64>,
     /// The newest log entry that its snapshot covers.
     pub snapshot_index: Option<u64>,
-    /// Everyone in the group, by id.
+    /// All members, ordered by id.
     pub members: Vec<MemberStatus>,
-    /// What it waits for before it takes part, if it does not yet.
+    /// The condition that its admission waits for, if any.
     pub waits_for: Option<String>,
     /// Why it has stopped, if it has.
     pub failure: Option<String>,
@@ -35,17 +34,15 @@ pub struct Status {
 /// One member, as another sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
-    /// Who.
     pub id: MemberId,
     /// Where it listens, `host:port`.
     pub address: String,
     /// Whether it votes; a learner does not.
     pub voter: bool,
-    /// Whether it leads.
     pub leader: bool,
     /// The newest log entry it is known to hold. Only the leader knows.
     pub matched_index: Option<u64>,
-    /// Entries of the leader's log that it is not known to hold. Only the leader knows.
+    /// The number of entries by which it trails the leader. Only the leader knows.
     pub lag: Option<u64>,
     /// Whether it answers the leader. Only the leader knows.
     pub up: Option<bool>,
@@ -55,13 +52,13 @@ impl Status {
     pub(crate) fn new(
         metrics: &RaftMetrics,
         leader: Option<MemberId>,
-        standing: &Standing,
+        admission: &Admission,
     ) -> Self {
         let failed = metrics.running_state.as_ref().err().map(ToString::to_string);
-        let (waits_for, refused) = match standing {
-            Standing::Waits(what) => (Some(what.clone()), None),
-            Standing::Admitted => (None, None),
-            Standing::Refused(reason) => (None, Some(reason.clone())),
+        let (waits_for, refused) = match admission {
+            Admission::Waits(what) => (Some(what.clone()), None),
+            Admission::Admitted => (None, None),
+            Admission::Refused(reason) => (None, Some(reason.clone())),
         };
         Self {
             member_id: metrics.id,
@@ -80,7 +77,7 @@ impl Status {
     }
 }
 
-/// Everyone in the group, by id, as the member knows them whose metrics these are.
+/// The members in `metrics`, ordered by id.
 pub(crate) fn known_members(metrics: &RaftMetrics, leader: Option<MemberId>) -> Vec<MemberStatus> {
     let membership = metrics.membership_config.membership();
     let leads = metrics.current_leader == Some(metrics.id);

@@ -1,4 +1,4 @@
-//! Has the cluster use what every member supports: the end of a rolling upgrade.
+//! Completes a rolling upgrade by raising the feature level to the one that all members support.
 
 use std::time::Duration;
 
@@ -18,10 +18,9 @@ use crate::propose::Proposer;
 use crate::route::Route;
 use crate::view::View;
 
-/// How often members that supported less are asked again.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+/// The interval for polling the members' feature levels.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long one may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The highest level that the readers of the ledger support.
@@ -37,7 +36,7 @@ pub(crate) struct Upgrade {
 }
 
 impl Upgrade {
-    /// Runs until the cluster uses all that this version knows.
+    /// Runs until the cluster reaches this version's feature level.
     pub(crate) async fn run(self, stopping: CancellationToken) {
         tokio::select! {
             () = stopping.cancelled() => {}
@@ -46,7 +45,7 @@ impl Upgrade {
     }
 
     async fn raise(mut self) {
-        // Before it has a name, the level comes with that.
+        // A new cluster gets its initial level together with its id.
         if !self.view.until(|reached| reached.is_named).await {
             return;
         }
@@ -67,7 +66,7 @@ impl Upgrade {
                     tracing::debug!(reason, %level, "the feature level stays as it is");
                 }
             }
-            tokio::time::sleep(ASK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -80,7 +79,7 @@ impl Upgrade {
     }
 }
 
-/// What a member asks of its own cluster.
+/// A command whose actor is the member itself.
 pub(crate) fn own_command(member: MemberId, body: CommandBody) -> Encoded {
     Encoded::new(Command::new(
         CommandId::new(Uuid::new_v4()),
@@ -90,8 +89,8 @@ pub(crate) fn own_command(member: MemberId, body: CommandBody) -> Encoded {
     ))
 }
 
-/// The level that every member has just said to support. One that does not answer, or does not know the question, may
-/// support nothing.
+/// Queries all members, and returns the lowest supported level. Fails if one is unreachable or
+/// lacks the RPC, because its level is then unknown.
 pub(crate) async fn supported_by_all(route: &Route) -> Result<FeatureLevel, Status> {
     let others: Vec<_> = {
         let metrics = route.raft.metrics();

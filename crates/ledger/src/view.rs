@@ -1,8 +1,8 @@
-//! What a member shows of what it has applied.
+//! Shared access to a member's applied state.
 //!
-//! The state is changed where it stands, so that a command that nobody looks at costs no copies. Whoever only looks does so
-//! while applying waits, and must be brief; whoever needs longer takes a copy, which is cheap by itself, but has what is
-//! applied next copy whatever it changes.
+//! The state is updated in place, so commands normally copy nothing. A reader blocks applying, and
+//! must be brief. A slower reader clones the state, which is cheap, but makes later commands copy
+//! on write.
 
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -11,53 +11,54 @@ use tokio::sync::watch;
 
 use crate::raft::LogId;
 
-/// How far a member has got.
+/// The state machine's progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Reached {
+pub(crate) struct Progress {
     /// The newest applied entry.
     pub(crate) last_applied: Option<LogId>,
     /// Whether the cluster has its identity.
     pub(crate) is_named: bool,
 }
 
-impl Reached {
+impl Progress {
     /// Whether the entry at `index` has been applied.
     pub(crate) fn covers(&self, index: u64) -> bool {
         self.last_applied.is_some_and(|applied| applied.index >= index)
     }
 }
 
-/// The state as of the newest applied entry, to look at. Clones share it.
+/// Read access to the applied state. Clones share it.
 #[derive(Debug, Clone)]
 pub(crate) struct View {
     state: Arc<RwLock<State>>,
-    reached: watch::Receiver<Reached>,
+    reached: watch::Receiver<Progress>,
 }
 
-/// The same, to change.
+/// Write access to the applied state.
 #[derive(Debug)]
-pub(crate) struct Shown {
+pub(crate) struct ViewWriter {
     state: Arc<RwLock<State>>,
-    reached: watch::Sender<Reached>,
+    reached: watch::Sender<Progress>,
 }
 
-impl Shown {
+impl ViewWriter {
     pub(crate) fn new() -> (Self, View) {
         let state = Arc::<RwLock<State>>::default();
-        let (sender, reached) = watch::channel(Reached::default());
+        let (sender, reached) = watch::channel(Progress::default());
         let view = View { state: Arc::clone(&state), reached };
         (Self { state, reached: sender }, view)
     }
 
-    /// A panic while it was changed ends the member; until then what is there is shown.
+    /// Ignores poisoning: a panic during an update stops the member, and the state stays readable
+    /// until then.
     pub(crate) fn change(&self) -> RwLockWriteGuard<'_, State> {
         self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells those who wait that the state is that after `last_applied` now.
-    pub(crate) fn tell(&self, last_applied: Option<LogId>) {
+    /// Notifies waiters that the state has reached `last_applied`.
+    pub(crate) fn publish(&self, last_applied: Option<LogId>) {
         let is_named = self.state().cluster_id().is_some();
-        self.reached.send_replace(Reached { last_applied, is_named });
+        self.reached.send_replace(Progress { last_applied, is_named });
     }
 
     pub(crate) fn state(&self) -> RwLockReadGuard<'_, State> {
@@ -66,7 +67,7 @@ impl Shown {
 }
 
 impl View {
-    /// Looks at the state. Applying waits meanwhile.
+    /// Reads the state. Applying is blocked meanwhile.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         look(&self.state.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -76,13 +77,12 @@ impl View {
         self.look(State::clone)
     }
 
-    /// How far the member has got.
-    pub(crate) fn reached(&self) -> Reached {
+    pub(crate) fn reached(&self) -> Progress {
         *self.reached.borrow()
     }
 
-    /// Waits until the member has got so far. Whether it did: it may stop before.
-    pub(crate) async fn until(&self, so_far: impl FnMut(&Reached) -> bool) -> bool {
+    /// Waits until the progress satisfies the predicate. Returns false if the member stops first.
+    pub(crate) async fn until(&self, so_far: impl FnMut(&Progress) -> bool) -> bool {
         self.reached.clone().wait_for(so_far).await.is_ok()
     }
 }

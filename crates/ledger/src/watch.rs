@@ -1,4 +1,4 @@
-//! Follows history: what is stored, then what comes.
+//! Streams stored events, then new ones.
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use tokio::sync::watch;
 use crate::WatchError;
 use crate::store::{Store, StoredEvent};
 
-/// Events that are handed over together.
+/// The largest batch in the stream.
 const EVENTS_AT_ONCE_MAX: usize = 256;
 
-struct Place {
+struct Cursor {
     store: Arc<Store>,
     tips: watch::Receiver<Tip>,
     after: Revision,
@@ -25,17 +25,17 @@ pub(crate) fn follow(
     tips: watch::Receiver<Tip>,
     after: Revision,
 ) -> BoxStream<'static, Result<Vec<StoredEvent>, WatchError>> {
-    try_unfold(Place { store, tips, after }, |mut place| async move {
-        let after = place.after;
-        let reached = place.tips.wait_for(|tip| tip.revision > after).await;
+    try_unfold(Cursor { store, tips, after }, |mut cursor| async move {
+        let after = cursor.after;
+        let reached = cursor.tips.wait_for(|tip| tip.revision > after).await;
         let upto = reached
             .map(|tip| tip.revision)
             .map_err(|_| WatchError::Stopped { resume_after: after })?;
-        let events = place.store.events(after, upto, EVENTS_AT_ONCE_MAX)?;
+        let events = cursor.store.events(after, upto, EVENTS_AT_ONCE_MAX)?;
         if let Some(last) = events.last() {
-            place.after = last.revision;
+            cursor.after = last.revision;
         }
-        Ok(Some((events, place)))
+        Ok(Some((events, cursor)))
     })
     .boxed()
 }

@@ -1,12 +1,12 @@
-//! Backups: all of history and the state it leads to, in one file that explains and checks itself.
+//! Backups: the event history and the resulting state, in one self-describing, checksummed file.
 //!
-//! A backup is text, so that `head`, `jq` and `sha256sum` can read it too. Line by line:
+//! A backup is text, so that `head`, `jq` and `sha256sum` can read it. Its lines are:
 //!
-//! 1. the [`Header`], JSON: whose history it is, and where it ends;
-//! 2. one line for each event that was kept, from revision 1 unless the header says otherwise: its hash in hexadecimal, a
-//!    space, its record as it is stored;
-//! 3. the state at the last event, JSON;
-//! 4. `{"sha256":"…"}`: the digest of all lines before this one, their ends included.
+//! 1. the [`Header`] as JSON, with the cluster id and the last revision;
+//! 2. one line for each retained event, from revision 1 unless the header has `after`: its hash in
+//!    hexadecimal, a space, and its stored record;
+//! 3. the state at the last event, as JSON;
+//! 4. `{"sha256":"…"}`: the digest of all earlier lines, including their newlines.
 //!
 //! A compressed backup, which the host manager writes, has a copy of the header with `version` 2 as
 //! its first line. The rest of the file is a whole backup of version 1 in a zstd frame.
@@ -26,23 +26,22 @@ pub use self::survivor::Survivor;
 pub(crate) use self::write::write;
 use crate::{MemberAddress, MemberId};
 
-/// What the first line calls itself.
+/// The value of the header's `format` field.
 const FORMAT: &str = "bessemer-backup";
 
-/// Version of the form above.
+/// The version of the uncompressed format.
 const VERSION: u32 = 1;
 const COMPRESSED_VERSION: u32 = 2;
 
-/// What a backup says of itself.
+/// The first line of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     format: String,
     version: u32,
-    /// Whose history it is.
     pub cluster_id: ClusterId,
-    /// Which restoration the history goes through, if any.
+    /// The cluster's most recent restore, if any.
     pub restoration: Option<RestorationId>,
-    /// The event after which its events begin, as older ones were kept no more; absent when it has all of them.
+    /// The last event that retention has dropped; absent if the history is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Tip>,
     /// The newest event in it.
@@ -50,11 +49,11 @@ pub struct Header {
     /// Hash of that event.
     #[serde(with = "hash")]
     pub hash: EventHash,
-    /// When the newest command in it was taken; what came later is not in it.
+    /// The time of the last command that the backup includes.
     pub at: Timestamp,
     /// The member that made it.
     pub member_id: MemberId,
-    /// Who was in the group.
+    /// The membership at the time of the backup.
     pub members: Vec<(MemberId, MemberAddress)>,
     /// The version of the software that made it.
     pub software: String,

@@ -1,4 +1,4 @@
-//! Reads a backup and checks all of it: the digest, every event's place in the hash chain, and the state's.
+//! Reads a backup, and verifies its digest, its hash chain and the state's tip.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -10,13 +10,12 @@ use sha2::{Digest, Sha256};
 use super::{COMPRESSED_VERSION, FORMAT, Header, Trailer, VERSION, parse_hash};
 use crate::store::StoredEvent;
 
-/// Read at a time.
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// Far above the largest event.
 const EVENT_BYTES_MAX: usize = 256 << 20;
 
-/// Events that are handed on at a time.
+/// The batch size in which the caller receives events.
 const EVENTS_AT_ONCE_MAX: usize = 1024;
 
 /// Hexadecimal digits of a hash.
@@ -26,65 +25,43 @@ const HASH_DIGITS: usize = 64;
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {damage}", path.display())]
 pub struct DamagedBackup {
-    /// The file.
     pub path: PathBuf,
-    /// What is wrong with it.
     pub damage: Damage,
 }
 
-/// What can be wrong with a backup.
+/// The ways in which a backup can be invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum Damage {
-    /// It cannot be read.
     #[error("it cannot be read: {0}")]
     Unreadable(#[from] io::Error),
-    /// It is something else, or of a newer form.
+    /// The file is not a backup, or has a newer format.
     #[error("line 1 is not the header of a backup: {reason}")]
-    Header {
-        /// Why.
-        reason: String,
-    },
-    /// It was cut off.
+    Header { reason: String },
+    /// The file is truncated.
     #[error("it ends before {missing}; it was not written to its end, or cut off")]
-    Short {
-        /// What does not come.
-        missing: String,
-    },
-    /// An event is not as it was stored.
+    Short { missing: String },
+    /// An event is corrupt.
     #[error("event {revision} (line {line}) is damaged: {reason}")]
-    Event {
-        /// Which.
-        revision: Revision,
-        /// Where it stands.
-        line: u64,
-        /// What is wrong.
-        reason: String,
-    },
-    /// The state does not belong to the events.
+    Event { revision: Revision, line: u64, reason: String },
+    /// The state is corrupt, or does not match the events.
     #[error("the state (line {line}) is damaged: {reason}")]
-    State {
-        /// Where it stands.
-        line: u64,
-        /// What is wrong.
-        reason: String,
-    },
-    /// The whole is not what was written.
+    State { line: u64, reason: String },
+    /// The file's checksum does not match.
     #[error("its SHA-256 is {found}, and {expected} was written into it")]
     Digest {
-        /// What the last line says.
+        /// The digest in the trailer.
         expected: String,
-        /// What the lines before it give.
+        /// The computed digest.
         found: String,
     },
-    /// Something follows the end.
     #[error("something follows its last line")]
     Trailing,
 }
 
-/// Reads a backup from beginning to end and checks everything. Blocks for as long as that takes.
+/// Reads and verifies a whole backup. Blocking.
 ///
 /// # Errors
-/// What is damaged, by name.
+/// If the backup is unreadable or damaged.
 pub fn verify(path: &Path) -> Result<Header, DamagedBackup> {
     read(path, |_| Ok::<_, DamagedBackup>(())).map(|(header, _)| header)
 }
@@ -97,7 +74,8 @@ pub fn read_state(path: &Path) -> Result<(Header, State), DamagedBackup> {
     read(path, |_| Ok(()))
 }
 
-/// The same, handing on the events, in order. What was handed on is only known to be whole when this returns.
+/// Verifies a backup, and passes its events to `take` in order. They can be trusted only once this
+/// returns `Ok`.
 pub(super) fn read<E: From<DamagedBackup>>(
     path: &Path,
     mut take: impl FnMut(Vec<StoredEvent>) -> Result<(), E>,
@@ -151,7 +129,7 @@ impl<R: BufRead> Lines<R> {
         Self { from, sha256: Sha256::new(), line: 0 }
     }
 
-    /// The next line without its end.
+    /// The next line, without its newline.
     fn next(
         &mut self,
         limit_bytes: usize,
@@ -243,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_endless_line_is_refused() {
+    fn rejects_endless_line() {
         for byte in [0, b'{', b'x'] {
             Lines::new(BufReader::new(io::repeat(byte))).header().unwrap_err();
         }

@@ -1,4 +1,4 @@
-//! Makes a data directory from a backup: that of the only member of the cluster, which others then join.
+//! Restores a backup as the data directory of a one-member cluster, which others can then join.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -17,55 +17,39 @@ use super::read::{DamagedBackup, read, verify};
 use crate::change::check_address;
 use crate::data_dir::{self, RESTORING};
 use crate::raft::{LogId, SnapshotMeta, StoredMembership};
-use crate::standing::{Seat, history_of};
+use crate::standing::{MemberIdentity, history_of};
 use crate::store::{FILE_BYTES, Store};
 use crate::{ChangeError, MemberAddress, MemberId, OpenError, StoreError};
 
-/// Where the snapshot stands in the new log. No other log has an entry there: terms begin with 1, and the entry that
-/// forms a cluster has index 0.
+/// The snapshot's id in the new log. It cannot collide with a real entry: terms start at 1, and the
+/// bootstrap entry has index 0.
 const LOG_TERM: u64 = 0;
 const LOG_INDEX: u64 = 1;
 
 /// Memory for the event store while it is filled.
 const CACHE_BYTES: u64 = 64 << 20;
 
-/// What was restored.
+/// The result of a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restored {
-    /// What the backup says of itself.
     pub backup: Header,
-    /// Identity of this restoration: histories that went different ways since the backup have different ones.
+    /// Distinguishes histories that have diverged since the backup.
     pub restoration: RestorationId,
-    /// The event that says so, and the newest one now.
+    /// The latest revision after the restore.
     pub revision: Revision,
 }
 
-/// Nothing was restored.
+/// A restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The backup cannot be used.
     #[error(transparent)]
     Damaged(#[from] DamagedBackup),
-    /// The directory holds something.
     #[error("{} is not empty ({found} is in it); give a new directory", path.display())]
-    NotEmpty {
-        /// The directory.
-        path: PathBuf,
-        /// What is in it.
-        found: String,
-    },
-    /// The member's address is not one.
+    NotEmpty { path: PathBuf, found: String },
     #[error(transparent)]
     Address(#[from] ChangeError),
-    /// The disk refused.
     #[error("cannot write {}", path.display())]
-    Io {
-        /// What.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
-    /// The event store refused.
+    Io { path: PathBuf, source: io::Error },
     #[error("cannot fill the event store")]
     Store(#[from] StoreError),
     /// The member's record could not be written.
@@ -73,20 +57,19 @@ pub enum RestoreError {
     Open(#[from] OpenError),
 }
 
-/// The only member of a cluster that goes on with a backup's history.
+/// The only member of a restored cluster.
 #[derive(Debug, Clone, Copy)]
 pub struct SoleMember<'a> {
-    /// Its id.
     pub id: MemberId,
     /// `host:port`, as members that join will reach it.
     pub address: &'a str,
 }
 
-/// Makes `dir` the data directory of a cluster's only member, with the backup's history. No member starts there before it
-/// is complete. Blocks for as long as that takes. `actor` is who asked for it.
+/// Restores a backup into `dir`, for a one-member cluster. No member can start there until the
+/// restore is complete. Blocking. `actor` is recorded in the event history.
 ///
 /// # Errors
-/// When the backup is damaged, the directory is not empty, or the disk refuses.
+/// If the backup is damaged, the directory is not empty, or a write fails.
 pub fn restore(
     backup: &Path,
     dir: &Path,
@@ -109,7 +92,7 @@ pub fn restore_with(
 ) -> Result<Restored, RestoreError> {
     check_address(member.address)?;
     expect_empty(dir)?;
-    // All of it, before anything is written.
+    // Verify the whole backup before writing anything.
     let dropped = verify(backup)?.after.unwrap_or_default();
     let building = dir.join(RESTORING);
     let io_at = |path: &Path| {
@@ -117,7 +100,7 @@ pub fn restore_with(
         move |source| RestoreError::Io { path, source }
     };
     if building.exists() {
-        // A restoration before this one was cut off.
+        // An earlier restore was interrupted.
         fs::remove_dir_all(&building).map_err(io_at(&building))?;
     }
     data_dir::create(dir).and_then(|()| fs::create_dir(&building)).map_err(io_at(&building))?;
@@ -126,7 +109,8 @@ pub fn restore_with(
     Ok(restored)
 }
 
-/// Moves what is in `building` to `dir`, above it. `building` goes last, and its end is on disk after everything else.
+/// Moves the contents of `building` into its parent `dir`. `building` is removed only after the
+/// moves are durable.
 pub(super) fn move_up(building: &Path, dir: &Path) -> io::Result<()> {
     data_dir::give_to_owner(building, &fs::metadata(dir)?)?;
     let names = fs::read_dir(building)?.map(|entry| entry.map(|entry| entry.file_name()));
@@ -147,7 +131,7 @@ fn expect_empty(dir: &Path) -> Result<(), RestoreError> {
     };
     for entry in entries {
         let name = entry.map_err(io)?.file_name();
-        // A file system of its own has the one, and a restoration that was cut off left the other.
+        // A mount point has `lost+found`, and an interrupted restore leaves `RESTORING`.
         if name != "lost+found" && name != RESTORING {
             let found = name.to_string_lossy().into_owned();
             return Err(RestoreError::NotEmpty { path: dir.to_owned(), found });
@@ -165,7 +149,7 @@ pub(super) fn fill(
     changes: Vec<SiteCommand>,
 ) -> Result<Restored, RestoreError> {
     let store = Store::open(dir, CACHE_BYTES, FILE_BYTES)?;
-    store.go_on_after(dropped)?;
+    store.skip_to(dropped)?;
     let (header, mut state) =
         read(backup, |events| store.add_received(&events).map_err(RestoreError::from))?;
     let restoration = RestorationId::new(Uuid::new_v4());
@@ -192,9 +176,10 @@ pub(super) fn fill(
     // Its sync covers the events as well.
     store.write_snapshot(&state, SnapshotMeta { last_log_id: Some(log_id), last_membership })?;
     drop(store);
-    let seat = Seat::open(dir, member.id)?;
+    let identity = MemberIdentity::open(dir, member.id)?;
     let history = history_of(&state).unwrap_or_default();
-    seat.belongs_to(&history)
+    identity
+        .store_history(&history)
         .map_err(|source| RestoreError::Io { path: dir.to_owned(), source })?;
     Ok(Restored { backup: header, restoration, revision: state.tip().revision })
 }

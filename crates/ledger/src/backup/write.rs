@@ -16,16 +16,17 @@ use crate::StoreError;
 use crate::store::Store;
 use crate::{MemberAddress, MemberId};
 
-/// Bytes that are sent at a time.
+/// The size of each item of the stream.
 const SLICE_BYTES: usize = 256 << 10;
 
-/// Slices under way: enough to keep the network busy, few enough to bound memory.
+/// The channel's capacity: enough to keep the network busy, while bounding memory.
 const SLICES_WAITING_MAX: usize = 8;
 
 /// Events read at a time.
 const EVENTS_AT_ONCE_MAX: usize = 1024;
 
-/// The backup of a state and of every event up to it that is kept; none while the cluster has no identity.
+/// Streams a backup of `state` and the retained events up to it; `None` until the cluster has an
+/// id.
 pub(crate) fn write(
     store: Arc<Store>,
     state: State,
@@ -51,11 +52,10 @@ pub(crate) fn write(
         let sink = Sink { slices, sha256: Sha256::new() };
         write_all(&store, &state, &header, BufWriter::with_capacity(SLICE_BYTES, sink))
     });
-    // What went wrong comes last, so that nobody takes a part for the whole.
+    // End the stream with any error, so that a partial backup is not mistaken for a complete one.
     let end = writing.map(|ended| match ended {
         Ok(Ok(())) => None,
         Ok(Err(Failed::Store(error))) => Some(Err(error)),
-        // Nobody is left to be told.
         Ok(Err(Failed::ReaderGone)) => None,
         Err(panicked) => Some(Err(StoreError::Io {
             action: "cannot write a backup",
@@ -73,7 +73,7 @@ enum Failed {
 }
 
 impl From<io::Error> for Failed {
-    /// Writing fails only when nobody reads.
+    /// A write to the sink fails only if the receiver was dropped.
     fn from(_: io::Error) -> Self {
         Self::ReaderGone
     }
@@ -115,7 +115,7 @@ fn write_all(
     Ok(())
 }
 
-/// Digests and sends what is written.
+/// Hashes the written bytes, and sends them to the stream.
 struct Sink {
     slices: mpsc::Sender<Bytes>,
     sha256: Sha256,

@@ -1,4 +1,4 @@
-//! The file operations that the log stands on. Tests put a disk under it whose power fails.
+//! The log's file operations, as traits so that tests can simulate power failures.
 
 use std::fmt::Debug;
 use std::fs::File;
@@ -8,25 +8,21 @@ use std::path::PathBuf;
 
 /// A directory of files.
 pub(super) trait Disk: Debug + Send + Sync {
-    /// The names in it.
+    /// Lists the file names.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// A new file, empty; an error if there is one of that name.
+    /// Creates an empty file. Fails if it exists.
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
-    /// A file that is there.
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
-    /// Removes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Makes what was created and removed durable.
+    /// Makes earlier creations and removals durable.
     fn sync_directory(&self) -> io::Result<()>;
 }
 
-/// A file of it.
 pub(super) trait DiskFile: Debug + Send + Sync {
-    /// Its length.
     fn length_bytes(&self) -> io::Result<u64>;
 
     /// Fills `buffer` from `offset` on.
@@ -35,11 +31,11 @@ pub(super) trait DiskFile: Debug + Send + Sync {
     /// Writes all of `bytes` at `offset`; durable after [`Self::sync_data`].
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
-    /// Makes what was written durable.
+    /// Makes earlier writes durable.
     fn sync_data(&self) -> io::Result<()>;
 }
 
-/// A directory of the computer.
+/// A directory in the real file system.
 #[derive(Debug)]
 pub(super) struct RealDisk(pub(super) PathBuf);
 

@@ -40,7 +40,7 @@ pub(super) struct EndMark {
     path: PathBuf,
     /// Created with the first batch: a start that is refused leaves no mark that would let the next one pass.
     file: Option<File>,
-    /// When it is to be synced; none while it is.
+    /// The time of the next sync; `None` if there are no unsynced writes.
     sync_due: Option<Instant>,
 }
 

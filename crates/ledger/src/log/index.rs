@@ -1,4 +1,4 @@
-//! The entries of the log, in memory: where each is stored, and the newest of them themselves.
+//! The log's in-memory index: the location of each entry, and a cache of recent payloads.
 
 use std::collections::VecDeque;
 use std::io;
@@ -6,7 +6,7 @@ use std::io;
 use super::record::StoredPayload;
 use crate::raft::{EntryPayload, LogId, Vote};
 
-/// What the log amounts to.
+/// The state that results from the log's records.
 #[derive(Debug)]
 pub(super) struct Index {
     pub(super) vote: Option<Vote>,
@@ -19,7 +19,6 @@ pub(super) struct Index {
     cache_bytes_max: usize,
 }
 
-/// An entry.
 #[derive(Debug, Clone)]
 pub(super) struct Slot {
     pub(super) id: LogId,
@@ -43,14 +42,14 @@ impl Index {
         }
     }
 
-    /// The last entry, dropped ones included.
+    /// The id of the last entry, even if it was purged.
     pub(super) fn last(&self) -> Option<LogId> {
         self.slots.back().map(|slot| slot.id).or(self.purged)
     }
 
-    /// Adds an entry behind the last one.
+    /// Appends an entry.
     pub(super) fn push(&mut self, slot: Slot) -> io::Result<()> {
-        // A log that nothing was dropped from may begin anywhere.
+        // An empty log that was never purged may start at any index.
         let expected = self.last().map(|last| last.index + 1);
         if expected.is_some_and(|expected| expected != slot.id.index) {
             let reason = format!("entry {} follows {:?}", slot.id.index, self.last());
@@ -60,8 +59,8 @@ impl Index {
         Ok(())
     }
 
-    /// Adds an entry that was read from a file. Those before the first one may have been dropped, with their files,
-    /// by a record that comes later.
+    /// Appends an entry during replay. The first may follow a gap, because a later record can purge
+    /// the earlier entries, whose files are then already deleted.
     pub(super) fn push_stored(&mut self, slot: Slot) -> io::Result<()> {
         if self.slots.is_empty() {
             self.add(slot);
@@ -83,7 +82,7 @@ impl Index {
         self.uncached = self.uncached.min(self.slots.len());
     }
 
-    /// Drops the entries up to `upto`, which may be behind the last one.
+    /// Drops the entries up to `upto`, which may be past the last one.
     pub(super) fn purge(&mut self, upto: LogId) {
         while let Some(slot) = self.slots.pop_front_if(|slot| slot.id.index <= upto.index) {
             self.cached_bytes -= cached_bytes(&slot);
@@ -92,7 +91,8 @@ impl Index {
         self.purged = self.purged.max(Some(upto));
     }
 
-    /// Forgets payloads that are stored before `written`, a file and a byte in it, the oldest first, as long as there are too many.
+    /// Evicts the oldest payloads until the cache is within its limit. Only payloads before
+    /// `written` (segment, offset) are on disk and can be evicted.
     pub(super) fn shrink(&mut self, written: (u64, u64)) {
         while self.cached_bytes > self.cache_bytes_max
             && let Some(slot) = self.slots.get_mut(self.uncached)
@@ -104,7 +104,7 @@ impl Index {
         }
     }
 
-    /// The entries from `start` to before `end`, without gap; those that are there.
+    /// The existing entries in `start..end`.
     pub(super) fn range(&self, start: u64, end: u64) -> impl Iterator<Item = &Slot> {
         let first = self.slots.front().map_or(0, |slot| slot.id.index);
         let place = |index: u64| {
@@ -122,7 +122,7 @@ impl Index {
 
 /// Bytes that an entry takes in memory.
 fn cached_bytes(slot: &Slot) -> usize {
-    /// A guess for the rare entries that hold no commands, and for what surrounds the others.
+    /// An estimate of the overhead per entry, and of the size of entries without commands.
     const OTHER_BYTES: usize = 128;
     slot.payload.as_ref().map_or(0, |_| slot.stored.length_bytes as usize + OTHER_BYTES)
 }

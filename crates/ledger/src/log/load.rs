@@ -10,19 +10,19 @@ use super::record::{Record, located, records};
 use super::segment::{self, Found, Segment};
 use super::wal::damaged;
 
-/// What the files hold.
+/// The result of replaying the segments.
 pub(super) struct Loaded {
     pub(super) index: Index,
     /// All files but the newest.
     pub(super) closed: BTreeMap<u64, Segment>,
     /// The newest, and where it ends; none in a new directory.
     pub(super) last: Option<(Segment, u64)>,
-    /// Where the file before the newest ends, if the newest does not say so yet.
-    pub(super) unsaid_end: Option<u64>,
+    /// The end of the previous segment, if the newest has no `Follows` record yet.
+    pub(super) unrecorded_end: Option<u64>,
 }
 
-/// Reads all files. A last batch that was cut by a crash is dropped; damage anywhere else is an error, and so is a log that ends
-/// before a position that it has `reached`. Nothing is deleted from a log that is refused.
+/// Replays all segments. A torn last batch is dropped. Other damage is an error, as is a log that
+/// ends before `reached`. Nothing is deleted from a rejected log.
 pub(super) fn load(
     disk: &dyn Disk,
     cache_bytes: usize,
@@ -32,12 +32,12 @@ pub(super) fn load(
         index: Index::new(cache_bytes),
         closed: BTreeMap::new(),
         last: None,
-        unsaid_end: None,
+        unrecorded_end: None,
     };
     let mut unused = Vec::new();
     for number in numbers(disk)? {
         let Some(found) = Segment::open(disk, number)? else {
-            // Its making was cut by a crash: nothing was ever in it.
+            // A crash interrupted the segment's creation, so it never held data.
             unused.push(number);
             continue;
         };
@@ -46,7 +46,7 @@ pub(super) fn load(
         }
         let before_end = loaded.last.as_ref().map(|(_, end)| *end);
         replay(&found, before_end, &mut loaded.index)?;
-        loaded.unsaid_end = before_end.filter(|_| found.batches.is_empty());
+        loaded.unrecorded_end = before_end.filter(|_| found.batches.is_empty());
         if let Some((before, _)) = loaded.last.replace((found.segment, found.end_bytes)) {
             loaded.closed.insert(before.number, before);
         }
@@ -58,7 +58,8 @@ pub(super) fn load(
 }
 
 impl Loaded {
-    /// Forgets the files so far, and returns their numbers: they were deleted before, and came back because that was not durable.
+    /// Discards the segments read so far, and returns their numbers. They reappeared after a crash
+    /// because their deletion was not durable.
     fn forget_leftovers(&mut self, cache_bytes: usize) -> Vec<u64> {
         let closed = std::mem::take(&mut self.closed).into_keys();
         let last = self.last.take().map(|(last, _)| last.number);
@@ -117,7 +118,7 @@ fn numbers(disk: &dyn Disk) -> io::Result<Vec<u64>> {
     Ok(numbers)
 }
 
-/// Takes what a file holds into the index. `before_end`: where the file before ends, if it is there.
+/// Replays a segment into the index. `before_end` is the end of the previous segment, if any.
 fn replay(found: &Found, before_end: Option<u64>, index: &mut Index) -> io::Result<()> {
     let number = found.segment.number;
     for batch in &found.batches {

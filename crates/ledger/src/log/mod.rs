@@ -35,7 +35,8 @@ use crate::raft::{Entry, LogId, TypeConfig, Vote};
 const SIZES: Sizes =
     Sizes { segment_bytes: 32 << 20, reserve_bytes: 1 << 20, cache_bytes: 2 << 20 };
 
-/// Entries in one message to another member. Far below the gRPC limit, large enough that the message's cost vanishes.
+/// The limit on the entries in one message to a peer. Far below gRPC's limit, and large enough to
+/// amortize the overhead.
 const READ_BYTES_MAX: usize = 2 << 20;
 
 /// The log and vote of one member. Clones share it.
@@ -55,8 +56,8 @@ struct Shared {
 }
 
 impl LogStore {
-    /// Opens the log in `dir`, which must exist. A last batch that was cut by a crash is dropped: it was never
-    /// acknowledged. Damage anywhere else is an error.
+    /// Opens the log in `dir`, which must exist. A torn last batch was never acknowledged, and is
+    /// dropped. Other damage is an error.
     pub(crate) fn open(dir: &Path, in_use: TaskTrackerToken) -> Result<Self, OpenError> {
         let failed = |error: io::Error| {
             let is_damage = error.kind() == io::ErrorKind::InvalidData;
@@ -91,13 +92,13 @@ impl LogStore {
         &self.shared.dir
     }
 
-    fn placed<T>(&self, outcome: io::Result<T>) -> io::Result<T> {
-        placed(&self.shared.dir, outcome)
+    fn with_path<T>(&self, outcome: io::Result<T>) -> io::Result<T> {
+        with_path(&self.shared.dir, outcome)
     }
 }
 
-/// Says which log an error is about.
-fn placed<T>(dir: &Path, outcome: io::Result<T>) -> io::Result<T> {
+/// Adds the log's directory to an error.
+fn with_path<T>(dir: &Path, outcome: io::Result<T>) -> io::Result<T> {
     outcome.map_err(|error| {
         io::Error::new(error.kind(), format!("raft log in {}: {error}", dir.display()))
     })
@@ -107,7 +108,7 @@ impl Drop for Shared {
     fn drop(&mut self) {
         self.wal.close();
         if let Some(writer) = self.writer.take() {
-            // What made it panic was told then.
+            // The panic hook has already reported any panic.
             writer.join().ok();
         }
     }
@@ -128,11 +129,11 @@ impl RaftLogReader<TypeConfig> for LogStore {
             Bound::Excluded(end) => *end,
             Bound::Unbounded => u64::MAX,
         };
-        self.placed(self.shared.wal.read(start, end, usize::MAX))
+        self.with_path(self.shared.wal.read(start, end, usize::MAX))
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.placed(self.shared.wal.read(start, end, READ_BYTES_MAX))
+        self.with_path(self.shared.wal.read(start, end, READ_BYTES_MAX))
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -156,17 +157,17 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let (done, flushed) = oneshot::channel();
-        // Nobody waits any more only when the member stops.
-        let told = Box::new(|outcome| drop(done.send(outcome)));
-        self.placed(self.shared.wal.vote(*vote, told))?;
+        // The receiver is dropped only at shutdown.
+        let on_flush = Box::new(|outcome| drop(done.send(outcome)));
+        self.with_path(self.shared.wal.vote(*vote, on_flush))?;
         let lost = |_| io::Error::other("the writer of the raft log has stopped");
-        self.placed(flushed.await.map_err(lost)?)
+        self.with_path(flushed.await.map_err(lost)?)
     }
 
     /// Not flushed: it goes out with the next append. It only saves a restarted member from waiting for the leader.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         match committed {
-            Some(upto) => self.placed(self.shared.wal.commit(upto)),
+            Some(upto) => self.with_path(self.shared.wal.commit(upto)),
             None => Ok(()),
         }
     }
@@ -180,17 +181,17 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        // Not the log itself, which would have to outlive its own writer.
+        // The callback must not own the log, whose drop joins the thread that runs the callback.
         let dir = Arc::clone(&self.shared.dir);
-        let told = Box::new(move |outcome| callback.io_completed(placed(&dir, outcome)));
-        self.placed(self.shared.wal.append(entries.into_iter(), told))
+        let on_flush = Box::new(move |outcome| callback.io_completed(with_path(&dir, outcome)));
+        self.with_path(self.shared.wal.append(entries.into_iter(), on_flush))
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        self.placed(self.shared.wal.truncate(last.map_or(0, |last| last.index + 1)))
+        self.with_path(self.shared.wal.truncate(last.map_or(0, |last| last.index + 1)))
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        self.placed(self.shared.wal.purge(upto))
+        self.with_path(self.shared.wal.purge(upto))
     }
 }

@@ -1,5 +1,5 @@
-//! The log on a disk whose power fails, at each of its operations in turn. What was acknowledged must be there afterwards;
-//! what was not may be there whole, or not at all.
+//! Simulates a power failure at each disk operation of the log. Acknowledged writes must survive;
+//! other writes must survive entirely or not at all.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,31 +12,31 @@ use crate::MemberId;
 use crate::entry::Batch;
 use crate::raft::{Entry, EntryPayload, LogId, Vote};
 
-/// The unit that a disk writes whole or not at all.
+/// The unit of atomic writes.
 const SECTOR_BYTES: usize = 512;
 
 /// Small, so that a few operations fill several files.
 const SIZES: Sizes = Sizes { segment_bytes: 4096, reserve_bytes: 1024, cache_bytes: 2048 };
 
-/// A disk in memory. What was written and not synced is lost with the power, sector by sector at random.
+/// An in-memory disk. A power failure loses a random subset of the unsynced sectors.
 #[derive(Debug, Clone, Default)]
 struct FailingDisk(Arc<Mutex<Content>>);
 
 #[derive(Debug, Default)]
 struct Content {
     files: BTreeMap<String, FileContent>,
-    /// What was removed since the directory was synced.
+    /// The files removed since the last directory sync.
     removed: BTreeMap<String, FileContent>,
     operations: u64,
     /// The operation at which the power fails.
     fails_at: Option<u64>,
-    /// What fails is not the power: there is no room for writes of more than this.
+    /// Simulates a full disk: writes beyond this size fail.
     room_bytes: Option<u64>,
 }
 
 #[derive(Debug, Clone, Default)]
 struct FileContent {
-    /// What a reader sees.
+    /// The content including unsynced writes.
     seen: Vec<u8>,
     durable: Vec<u8>,
     is_name_durable: bool,
@@ -57,7 +57,7 @@ impl FailingDisk {
         self.0.lock().unwrap()
     }
 
-    /// The disk as it is found when the power is back.
+    /// The disk's content after a power failure.
     fn after_power_cut(&self, random: &mut fastrand::Rng) -> Self {
         let content = self.lock();
         let mut files = BTreeMap::new();
@@ -67,7 +67,7 @@ impl FailingDisk {
                 continue;
             }
             let mut found = file.durable.clone();
-            // The new length may be there and its content not.
+            // The new length can be durable without the data.
             if file.seen.len() > found.len() && random.bool() {
                 found.resize(file.seen.len(), 0);
             }
@@ -84,7 +84,7 @@ impl FailingDisk {
         Self(Arc::new(Mutex::new(Content { files, ..Content::default() })))
     }
 
-    /// The disk as the next process finds it when only the process died: all that was written is seen.
+    /// The disk's content after a process crash: unsynced writes are still visible.
     fn after_kill(&self) -> Self {
         let Content { files, removed, .. } = &*self.lock();
         let (files, removed) = (files.clone(), removed.clone());
@@ -157,7 +157,7 @@ impl DiskFile for FailingFile {
         if self.disk.lock().room_bytes.is_some_and(|room| offset + bytes.len() as u64 > room) {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        // A write that the power cuts may have begun.
+        // An interrupted write may be partly applied.
         self.with(|file| {
             let end = offset as usize + bytes.len();
             file.seen.resize(file.seen.len().max(end), 0);
@@ -173,12 +173,12 @@ impl DiskFile for FailingFile {
     }
 }
 
-/// What the log was asked for, and what of it was acknowledged.
+/// A model of the log's requested and acknowledged writes.
 #[derive(Default)]
 struct Expected {
-    /// All that may be there: the entries that were asked for, by index.
+    /// All appended entries, by index.
     asked: BTreeMap<u64, (LogId, Vec<u8>)>,
-    /// The last one that must be there.
+    /// The last index that must survive.
     durable_last: u64,
     asked_vote: u64,
     durable_vote: u64,
@@ -195,11 +195,11 @@ fn entry(term: u64, index: u64, body: &[u8]) -> Entry {
     Entry { log_id: id(term, index), payload }
 }
 
-/// Asks a log for this and that until it fails or has had enough; answers what is to be expected of it.
+/// Runs random operations until done or until one fails, and tracks them in `expected`.
 fn use_log(wal: &Wal, writer: &mut Writer, expected: &mut Expected, seed: u64) -> io::Result<()> {
     let mut random = fastrand::Rng::with_seed(seed);
     let ok = Arc::new(Mutex::new(true));
-    let told = || {
+    let on_flush = || {
         let ok = Arc::clone(&ok);
         Box::new(move |outcome: io::Result<()>| *ok.lock().unwrap() &= outcome.is_ok())
     };
@@ -210,12 +210,12 @@ fn use_log(wal: &Wal, writer: &mut Writer, expected: &mut Expected, seed: u64) -
             0 => {
                 term += 1;
                 expected.asked_vote = term;
-                wal.vote(Vote::new(term, MemberId(1)), told())?;
+                wal.vote(Vote::new(term, MemberId(1)), on_flush())?;
             }
             1 if last > expected.asked_purge + 1 => {
                 let from = random.u64(expected.asked_purge + 1..=last);
                 expected.asked.split_off(&from);
-                // Until that is durable, what is there of them is what was there before.
+                // The old entries may survive until the truncation is durable.
                 expected.durable_last = expected.durable_last.min(from - 1);
                 wal.truncate(from)?;
             }
@@ -236,7 +236,7 @@ fn use_log(wal: &Wal, writer: &mut Writer, expected: &mut Expected, seed: u64) -
                         entry(term, index, &body)
                     })
                     .collect();
-                wal.append(entries.into_iter(), told())?;
+                wal.append(entries.into_iter(), on_flush())?;
             }
         }
         if random.bool() {
@@ -244,7 +244,7 @@ fn use_log(wal: &Wal, writer: &mut Writer, expected: &mut Expected, seed: u64) -
             if !*ok.lock().unwrap() {
                 return Err(io::Error::other("not acknowledged"));
             }
-            // Whoever asks for anything after a failure hears of it.
+            // Any call after a failed flush returns the error.
             wal.commit(id(0, 0))?;
             expected.durable_last = expected.asked.keys().next_back().copied().unwrap_or(0);
             expected.durable_vote = expected.asked_vote;
@@ -254,7 +254,8 @@ fn use_log(wal: &Wal, writer: &mut Writer, expected: &mut Expected, seed: u64) -
     Ok(())
 }
 
-/// What a log holds is what was acknowledged, and of the rest a beginning. It is what is expected from now on.
+/// Asserts that the log has all acknowledged writes and a prefix of the others, then resets
+/// `expected` to its content.
 fn check(wal: &Wal, expected: &mut Expected, context: &str) {
     let vote = wal.look(|index| index.vote.map_or(0, |vote| vote.leader_id.term));
     assert!(
@@ -300,7 +301,7 @@ fn open(disk: &FailingDisk, context: &str) -> (Arc<Wal>, Writer) {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_whenever_the_power_fails() {
+fn power_failure_keeps_acknowledged_writes() {
     for seed in 0..40 {
         let disk = FailingDisk::default();
         let (wal, mut writer) = open(&disk, "new");
@@ -315,7 +316,7 @@ fn nothing_acknowledged_is_lost_whenever_the_power_fails() {
             if let Ok((wal, mut writer)) = Wal::open(Box::new(disk.clone()), SIZES, None) {
                 use_log(&wal, &mut writer, &mut expected, seed).unwrap_err();
             }
-            // And once more, in the middle of what comes after.
+            // Fail again after the recovery.
             let mut random = fastrand::Rng::with_seed(seed ^ fails_at << 8);
             let mut disk = disk.after_power_cut(&mut random);
             for round in 0..2 {
@@ -332,9 +333,9 @@ fn nothing_acknowledged_is_lost_whenever_the_power_fails() {
     }
 }
 
-/// What a process that was killed had written, and not synced, counts once another one has read it.
+/// Unsynced writes of a killed process must be durable once its successor has read them.
 #[test]
-fn what_was_read_after_a_kill_is_not_lost_with_the_power() {
+fn open_syncs_writes_of_killed_process() {
     for seed in 0..300 {
         let context = format!("seed {seed}");
         let mut random = fastrand::Rng::with_seed(seed);
@@ -354,7 +355,7 @@ fn what_was_read_after_a_kill_is_not_lost_with_the_power() {
 }
 
 #[test]
-fn a_damaged_byte_of_what_came_before_is_found() {
+fn detects_corruption_before_last_batch() {
     let disk = FailingDisk::default();
     let (wal, mut writer) = open(&disk, "new");
     let mut expected = Expected::default();
@@ -380,7 +381,7 @@ fn a_damaged_byte_of_what_came_before_is_found() {
             };
             match Wal::open(Box::new(disk), SIZES, None) {
                 Err(error) => assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}"),
-                // Only the end of the newest file may be taken for a batch that a crash has cut.
+                // Only the end of the newest segment may be treated as a torn batch.
                 Ok((wal, _)) => {
                     assert_eq!(name, last, "byte {place}");
                     for found in wal.read(0, u64::MAX, usize::MAX).unwrap() {
@@ -396,16 +397,16 @@ fn a_damaged_byte_of_what_came_before_is_found() {
 }
 
 #[test]
-fn a_full_disk_is_told_and_nothing_is_acknowledged_after_it() {
+fn full_disk_fails_all_later_writes() {
     let disk = FailingDisk::default();
     let (wal, mut writer) = open(&disk, "new");
     let outcomes = Arc::new(Mutex::new(Vec::new()));
     let append = |index| {
         let outcomes = Arc::clone(&outcomes);
-        let told = Box::new(move |outcome: io::Result<()>| {
+        let on_flush = Box::new(move |outcome: io::Result<()>| {
             outcomes.lock().unwrap().push(outcome.map_err(|error| error.kind()));
         });
-        wal.append([entry(1, index, &[1; 300])].into_iter(), told)
+        wal.append([entry(1, index, &[1; 300])].into_iter(), on_flush)
     };
     append(1).unwrap();
     writer.flush();
@@ -417,16 +418,16 @@ fn a_full_disk_is_told_and_nothing_is_acknowledged_after_it() {
     assert_eq!(append(4).unwrap_err().kind(), io::ErrorKind::StorageFull);
     let full = Err(io::ErrorKind::StorageFull);
     assert_eq!(*outcomes.lock().unwrap(), [Ok(()), full, full]);
-    // With room again, the next process goes on behind what was acknowledged.
+    // With free space, a restart resumes after the last acknowledged entry.
     let (wal, _) = open(&disk.after_kill(), "again");
     assert_eq!(wal.look(|index| index.last()), Some(id(1, 1)));
 }
 
 #[test]
-fn a_writer_that_was_busy_while_the_log_was_closed_ends() {
+fn close_stops_busy_writer() {
     let (wal, mut writer) = open(&FailingDisk::default(), "new");
     wal.close();
-    // The batch under way takes what was wanted with it.
+    // This flush clears the wakeup that `close` requested.
     writer.flush();
     let (ended, end) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
@@ -437,14 +438,14 @@ fn a_writer_that_was_busy_while_the_log_was_closed_ends() {
 }
 
 #[test]
-fn without_its_writer_the_log_keeps_nobody_waiting() {
+fn dropping_writer_fails_pending_writes() {
     let (wal, writer) = open(&FailingDisk::default(), "new");
     let outcomes = Arc::new(Mutex::new(Vec::new()));
-    let told = {
+    let on_flush = {
         let outcomes = Arc::clone(&outcomes);
         Box::new(move |outcome: io::Result<()>| outcomes.lock().unwrap().push(outcome.is_ok()))
     };
-    wal.append([entry(1, 1, b"never written")].into_iter(), told).unwrap();
+    wal.append([entry(1, 1, b"never written")].into_iter(), on_flush).unwrap();
     drop(writer);
     assert_eq!(*outcomes.lock().unwrap(), [false]);
     let refused = wal.vote(Vote::new(1, MemberId(1)), Box::new(|_| {})).unwrap_err();

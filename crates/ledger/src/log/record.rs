@@ -1,4 +1,4 @@
-//! What the log consists of, as bytes. All integers are little endian.
+//! The encoding of log records. All integers are little endian.
 //!
 //! ```text
 //! record      kind u8, then
@@ -25,12 +25,11 @@ const PURGE: u8 = 4;
 const COMMIT: u8 = 5;
 const FOLLOWS: u8 = 6;
 
-/// What a payload is: nothing, a batch of commands, or who is a member.
+/// Payload kinds.
 const KIND_BLANK: u8 = 0;
 const KIND_COMMANDS: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 
-/// A record, read.
 #[derive(Debug)]
 pub(super) enum Record {
     Vote(Vote),
@@ -41,7 +40,7 @@ pub(super) enum Record {
     Follows { end_bytes: u64 },
 }
 
-/// Where in the bytes of a batch a payload is, and what it has to be.
+/// The location, kind and checksum of a payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct StoredPayload {
     pub(super) offset_bytes: u64,
@@ -51,7 +50,7 @@ pub(super) struct StoredPayload {
 }
 
 impl StoredPayload {
-    /// The payload, from its bytes as they were read.
+    /// Verifies the checksum of `bytes`, and decodes them.
     pub(super) fn decode(&self, bytes: Vec<u8>) -> io::Result<EntryPayload> {
         if crc32fast::hash(&bytes) != self.check {
             return Err(invalid("its checksum does not match"));
@@ -67,7 +66,7 @@ pub(super) fn put_vote(vote: &Vote, into: &mut Vec<u8>) {
     into.push(u8::from(vote.committed));
 }
 
-/// Adds an entry; answers where its payload is in `into`, and its bytes.
+/// Encodes an entry, and returns the location of its payload in `into`.
 pub(super) fn put_entry(
     id: LogId,
     payload: &EntryPayload,
@@ -111,7 +110,7 @@ fn put_id(id: LogId, into: &mut Vec<u8>) {
     into.extend_from_slice(&id.index.to_le_bytes());
 }
 
-/// The records of a batch, whose check was right. Offsets of payloads count from the beginning of `bytes`.
+/// Decodes the records of a verified batch. Payload offsets are relative to `bytes`.
 pub(super) fn records(bytes: &[u8]) -> impl Iterator<Item = io::Result<Record>> {
     let mut fields = Fields { bytes, position: 0 };
     std::iter::from_fn(move || {

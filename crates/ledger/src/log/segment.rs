@@ -5,12 +5,12 @@
 //! batch       mark u32 | length u32 | check u32 | records
 //! ```
 //!
-//! `mark` and `check` depend on the file's seed, which is random, and `check` on the batch's place as well: nothing that
-//! a client has put into the log can be taken for a batch. The file is made longer with zeros ahead of the batches, for
-//! a sync that need not store a new length takes a third less time.
+//! `mark` and `check` depend on the file's random seed, and `check` also on the batch's offset, so
+//! client data cannot be mistaken for a batch. The file is preallocated with zeros, because a sync
+//! that need not store a new length takes a third less time.
 //!
-//! At most the last batch was being written when a process died. So a batch that is not whole, with none after it, was
-//! never acknowledged, and is where the log ends; with another one after it, the file is damaged.
+//! A crash can tear only the last batch. An invalid batch with none after it was therefore never
+//! acknowledged, and ends the log. If a valid batch follows it, the file is damaged.
 
 use std::io;
 use std::ops::Range;
@@ -25,41 +25,40 @@ const HEADER_BYTES: usize = 28;
 /// Mark, length and check before each batch.
 pub(super) const BATCH_HEADER_BYTES: usize = 12;
 
-/// What a file is made longer with.
+/// The buffer for preallocation.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
-/// Zeros are written ahead for no fewer batches: with large ones, to write everything twice takes longer than to store lengths.
+/// Preallocate only if this many batches fit. For larger batches, writing everything twice costs
+/// more than syncing the file's length.
 const BATCHES_IN_RESERVE_MIN: u64 = 16;
 
 /// Where the first batch begins.
 pub(super) const FIRST_BATCH_BYTES: u64 = HEADER_BYTES as u64;
 
-/// A file of the log that is open. Clones are for reading.
+/// An open log file. Clones are for reading.
 #[derive(Debug, Clone)]
 pub(super) struct Segment {
     pub(super) number: u64,
     file: Arc<dyn DiskFile>,
     seed: u64,
-    /// How far the file reaches.
+    /// The file's length, including preallocated space.
     reserved_bytes: u64,
 }
 
-/// What a file was found to hold.
+/// The result of scanning a segment.
 pub(super) struct Found {
     pub(super) segment: Segment,
     pub(super) content: Vec<u8>,
-    /// Where in it the records of each whole batch are.
+    /// The range of each valid batch's records in `content`.
     pub(super) batches: Vec<Range<usize>>,
     /// Where the next batch goes.
     pub(super) end_bytes: u64,
 }
 
-/// What a file of this number is called.
 pub(super) fn name(number: u64) -> String {
     format!("log-{number:016x}")
 }
 
-/// The number of the file of this name.
 pub(super) fn number(name: &str) -> Option<u64> {
     let digits = name.strip_prefix("log-").filter(|digits| digits.len() == 16)?;
     u64::from_str_radix(digits, 16).ok()
@@ -81,7 +80,7 @@ impl Segment {
         Ok(Self { number, file: file.into(), seed, reserved_bytes: FIRST_BATCH_BYTES })
     }
 
-    /// Opens a file and reads it; none if its making was not completed.
+    /// Opens and scans a segment; `None` if its creation was interrupted.
     pub(super) fn open(disk: &dyn Disk, number: u64) -> io::Result<Option<Found>> {
         let file = disk.open(&name(number))?;
         let reserved_bytes = file.length_bytes()?;
@@ -109,13 +108,14 @@ impl Segment {
                 "{name} is damaged at byte {position}: a whole batch follows at {later}"
             )));
         }
-        // A process that died may have left what nobody has synced; it counts from now on.
+        // A crashed process may have left unsynced batches, which are treated as durable from now
+        // on.
         segment.file.sync_data()?;
         Ok(Some(Found { segment, content, batches, end_bytes: position as u64 }))
     }
 
-    /// Writes a batch at `offset`, where the last one ended, and syncs it. `batch` begins with room for its header. The file is
-    /// made longer by `reserve_bytes` whenever it has to be, if batches are small.
+    /// Writes and syncs a batch at `offset`, the end of the previous one. `batch` starts with space
+    /// for its header. For small batches, the file grows in steps of `reserve_bytes`.
     pub(super) fn write(
         &mut self,
         batch: &mut [u8],
@@ -154,7 +154,7 @@ impl Segment {
         Ok(bytes)
     }
 
-    /// Length of the records of the whole batch at `position`.
+    /// The length of the records at `position`, if a valid batch starts there.
     fn batch_at(&self, content: &[u8], position: usize) -> Option<usize> {
         let header = content.get(position..)?.first_chunk::<12>()?;
         let field = |at: usize| {
@@ -166,7 +166,7 @@ impl Segment {
         (mark == self.mark() && check == self.check(records, position as u64)).then_some(length)
     }
 
-    /// Where the first whole batch behind `position` begins.
+    /// The offset of the first valid batch after `position`.
     fn batch_after(&self, content: &[u8], position: usize) -> Option<usize> {
         let mark = self.mark().to_le_bytes();
         let is_marked = |place: &usize| content[*place..].starts_with(&mark);
@@ -175,7 +175,7 @@ impl Segment {
             .find(|place| self.batch_at(content, *place).is_some())
     }
 
-    /// What batches of this file begin with; never zero, like what has not been written.
+    /// The marker that starts each batch. Never zero, to differ from preallocated space.
     fn mark(&self) -> u32 {
         (self.seed >> 32) as u32 | 1
     }
@@ -189,7 +189,7 @@ impl Segment {
     }
 }
 
-/// The seed of the file that begins with `content`, if its header is whole.
+/// The segment's seed, if its header is valid.
 fn seed_of(content: &[u8], number: u64) -> Option<u64> {
     let header = content.first_chunk::<HEADER_BYTES>()?;
     let field = |at: usize| header[at..at + 8].try_into().map(u64::from_le_bytes).ok();

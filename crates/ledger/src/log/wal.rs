@@ -1,5 +1,5 @@
-//! The write-ahead log: what is asked of it is gathered in memory as one batch, which the writer writes and syncs while the
-//! next one gathers.
+//! The write-ahead log, with group commit: records accumulate in one in-memory batch while the
+//! writer writes and syncs the previous one.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,24 +15,23 @@ use super::record::{
 use super::segment::{self, BATCH_HEADER_BYTES, FIRST_BATCH_BYTES, Segment};
 use crate::raft::{Entry, EntryPayload, LogId, Vote};
 
-/// How large things get.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sizes {
     /// A file is closed when it reaches this. The log is dropped by whole files.
     pub(super) segment_bytes: u64,
-    /// By how much a file is made longer at once.
+    /// The preallocation step.
     pub(super) reserve_bytes: u64,
-    /// Entries that stay in memory once they are written, until they are sent and applied.
+    /// The size of the cache that holds written entries for replication and applying.
     pub(super) cache_bytes: usize,
 }
 
-/// Memory that is kept for the next batch but one.
+/// The largest batch buffer that is kept for reuse.
 const SPARE_BYTES_MAX: usize = 1 << 20;
 
-/// Told how a batch ended, on the writer's thread.
-pub(super) type Told = Box<dyn FnOnce(io::Result<()>) + Send>;
+/// Called on the writer's thread with the result of a flush.
+pub(super) type FlushCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// The log of one member. Durable is what a [`Told`] was told of.
+/// A member's log. A write is durable once its [`FlushCallback`] has received `Ok`.
 #[derive(Debug)]
 pub(super) struct Wal {
     disk: Box<dyn Disk>,
@@ -45,17 +44,17 @@ struct State {
     index: Index,
     /// All files, to read entries back.
     files: BTreeMap<u64, Segment>,
-    /// Number of the file that the gathering batch goes to, and where in it.
+    /// The segment and offset of the pending batch.
     segment: u64,
     end_bytes: u64,
-    /// The gathering batch: room for its header, then its records.
-    gathering: Vec<u8>,
-    /// The memory of one that was written.
+    /// The pending batch: space for its header, then its records.
+    pending: Vec<u8>,
+    /// The buffer of a written batch, for reuse.
     spare: Vec<u8>,
-    told: Vec<Told>,
-    /// Whether somebody waits for the batch.
+    on_flush: Vec<FlushCallback>,
+    /// Whether a flush was requested.
     is_wanted: bool,
-    /// After an error nothing is written any more: what the disk holds is not known.
+    /// The first error. It stops all writes, because the disk's content is then unknown.
     failed: Option<(io::ErrorKind, String)>,
     is_closing: bool,
 }
@@ -66,7 +65,7 @@ impl std::fmt::Debug for State {
     }
 }
 
-/// Writes batches. There is one.
+/// The log's single writer.
 #[derive(Debug)]
 pub(super) struct Writer {
     wal: Arc<Wal>,
@@ -74,14 +73,14 @@ pub(super) struct Writer {
     mark: Option<EndMark>,
 }
 
-/// A batch on its way to the disk.
+/// A batch that is being written.
 struct Batch {
     segment: u64,
     offset: u64,
     /// Room for its header, then its records.
     bytes: Vec<u8>,
-    told: Vec<Told>,
-    /// Once it is durable, nothing is needed of the files before this one.
+    on_flush: Vec<FlushCallback>,
+    /// Earlier segments can be deleted once the batch is durable.
     keep_from: u64,
 }
 
@@ -92,14 +91,14 @@ impl Batch {
 }
 
 impl Wal {
-    /// Opens the log on `disk`. The last batch, if it was cut by a crash, is dropped: it was never acknowledged. Damage
-    /// anywhere else is an error, and so is a log that ends before a position that it has `reached`.
+    /// Opens the log on `disk`. A torn last batch was never acknowledged, and is dropped. Other
+    /// damage is an error, as is a log that ends before `reached`.
     pub(super) fn open(
         disk: Box<dyn Disk>,
         sizes: Sizes,
         reached: Option<Position>,
     ) -> io::Result<(Arc<Self>, Writer)> {
-        let Loaded { index, closed: mut files, last, unsaid_end } =
+        let Loaded { index, closed: mut files, last, unrecorded_end } =
             load(&*disk, sizes.cache_bytes, reached)?;
         let (current, end_bytes) = match last {
             Some(last) => last,
@@ -111,38 +110,37 @@ impl Wal {
             files,
             segment: current.number,
             end_bytes,
-            gathering: vec![0; BATCH_HEADER_BYTES],
+            pending: vec![0; BATCH_HEADER_BYTES],
             spare: Vec::new(),
-            told: Vec::new(),
+            on_flush: Vec::new(),
             is_wanted: false,
             failed: None,
             is_closing: false,
         };
-        if let Some(before_end) = unsaid_end {
+        if let Some(before_end) = unrecorded_end {
             state.gather_head(before_end);
         }
-        state.turn_over(sizes.segment_bytes);
+        state.rotate(sizes.segment_bytes);
         let (state, wake) = (Mutex::new(state), Condvar::new());
         let wal = Arc::new(Self { disk, sizes, state, wake });
         Ok((Arc::clone(&wal), Writer { wal, current, mark: None }))
     }
 
-    /// A panic while the lock was held leaves whole records; reading on is safe.
+    /// Ignores poisoning: a panic leaves only complete records.
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks at what the log amounts to.
+    /// Reads the index under the lock.
     pub(super) fn look<T>(&self, at: impl FnOnce(&Index) -> T) -> T {
         at(&self.lock().index)
     }
 
-    /// Notes the vote.
-    pub(super) fn vote(&self, vote: Vote, told: Told) -> io::Result<()> {
+    pub(super) fn vote(&self, vote: Vote, on_flush: FlushCallback) -> io::Result<()> {
         let mut state = self.working()?;
         state.index.vote = Some(vote);
-        put_vote(&vote, &mut state.gathering);
-        state.told.push(told);
+        put_vote(&vote, &mut state.pending);
+        state.on_flush.push(on_flush);
         self.want(state);
         Ok(())
     }
@@ -151,16 +149,16 @@ impl Wal {
     pub(super) fn append(
         &self,
         entries: impl Iterator<Item = Entry>,
-        told: Told,
+        on_flush: FlushCallback,
     ) -> io::Result<()> {
         let mut state = self.working()?;
         for Entry { log_id: id, payload } in entries {
-            let State { index, gathering, segment, end_bytes, .. } = &mut *state;
-            let mut stored = put_entry(id, &payload, gathering)?;
+            let State { index, pending, segment, end_bytes, .. } = &mut *state;
+            let mut stored = put_entry(id, &payload, pending)?;
             stored.offset_bytes += *end_bytes;
             index.push(Slot { id, segment: *segment, stored, payload: Some(payload) })?;
         }
-        state.told.push(told);
+        state.on_flush.push(on_flush);
         self.want(state);
         Ok(())
     }
@@ -172,7 +170,7 @@ impl Wal {
             return Ok(());
         }
         state.index.truncate(from);
-        put_truncate(from, &mut state.gathering);
+        put_truncate(from, &mut state.pending);
         self.want(state);
         Ok(())
     }
@@ -181,22 +179,22 @@ impl Wal {
     pub(super) fn purge(&self, upto: LogId) -> io::Result<()> {
         let mut state = self.working()?;
         state.index.purge(upto);
-        put_purge(upto, &mut state.gathering);
+        put_purge(upto, &mut state.pending);
         self.want(state);
         Ok(())
     }
 
-    /// Notes that entries up to `upto` are committed. Goes out with whatever is next.
+    /// Records the commit index. It is written with the next flush.
     pub(super) fn commit(&self, upto: LogId) -> io::Result<()> {
         let mut state = self.working()?;
         if Some(upto) <= state.index.last() && Some(upto) > state.index.committed {
             state.index.committed = Some(upto);
-            put_commit(upto, &mut state.gathering);
+            put_commit(upto, &mut state.pending);
         }
         Ok(())
     }
 
-    /// Entries from `start` to before `end`, as far as there are any, ending early at `bytes_max`.
+    /// The existing entries in `start..end`. Stops early after `bytes_max`.
     pub(super) fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let state = self.lock();
         let mut entries = Vec::new();
@@ -211,7 +209,7 @@ impl Wal {
         Ok(entries)
     }
 
-    /// Has the writer end once everything is written.
+    /// Makes the writer exit after a final flush.
     pub(super) fn close(&self) {
         let mut state = self.lock();
         state.is_closing = true;
@@ -244,26 +242,27 @@ impl State {
             .map_err(|error| located(&format!("entry {}", slot.id.index), &error))
     }
 
-    /// Takes the gathering batch.
+    /// Takes the pending batch.
     fn take(&mut self, segment_bytes: u64) -> Batch {
         let mut next = std::mem::take(&mut self.spare);
         next.resize(BATCH_HEADER_BYTES, 0);
         let batch = Batch {
             segment: self.segment,
             offset: self.end_bytes,
-            bytes: std::mem::replace(&mut self.gathering, next),
-            told: std::mem::take(&mut self.told),
+            bytes: std::mem::replace(&mut self.pending, next),
+            on_flush: std::mem::take(&mut self.on_flush),
             keep_from: self.keep_from(),
         };
         self.is_wanted = false;
         if batch.has_records() {
             self.end_bytes += batch.bytes.len() as u64;
-            self.turn_over(segment_bytes);
+            self.rotate(segment_bytes);
         }
         batch
     }
 
-    /// The first file that is needed. As long as nothing was purged all are: a log that begins late is one with a purge.
+    /// The first segment to keep. Before the first purge all are kept, because loading accepts
+    /// missing segments only with a purge record.
     fn keep_from(&self) -> u64 {
         match (self.index.purged, self.index.first_segment()) {
             (None, _) => 0,
@@ -271,8 +270,8 @@ impl State {
         }
     }
 
-    /// Has the next batch begin a new file when this one is full.
-    fn turn_over(&mut self, segment_bytes: u64) {
+    /// Rotates to a new segment if the current one is full.
+    fn rotate(&mut self, segment_bytes: u64) {
         if self.end_bytes >= segment_bytes {
             self.gather_head(self.end_bytes);
             self.segment += 1;
@@ -280,27 +279,27 @@ impl State {
         }
     }
 
-    /// Has a new file's first batch begin with where the file before ends, and with all that the files before say of
-    /// anything but entries, so that they can be dropped.
+    /// Starts a new segment with the previous one's end, the vote, and the purge and commit
+    /// positions, so that earlier segments can be deleted.
     fn gather_head(&mut self, before_end: u64) {
-        put_follows(before_end, &mut self.gathering);
+        put_follows(before_end, &mut self.pending);
         let Index { vote, committed, purged, .. } = &self.index;
-        vote.iter().for_each(|vote| put_vote(vote, &mut self.gathering));
-        purged.iter().for_each(|upto| put_purge(*upto, &mut self.gathering));
-        committed.iter().for_each(|upto| put_commit(*upto, &mut self.gathering));
+        vote.iter().for_each(|vote| put_vote(vote, &mut self.pending));
+        purged.iter().for_each(|upto| put_purge(*upto, &mut self.pending));
+        committed.iter().for_each(|upto| put_commit(*upto, &mut self.pending));
     }
 }
 
 impl Drop for Writer {
-    /// Nothing is written any more, also when the writer ended by a panic: nobody is left waiting for it.
+    /// Fails all pending and future writes, so that no caller hangs even if the writer panicked.
     fn drop(&mut self) {
         let mut state = self.wal.lock();
         let stopped = (io::ErrorKind::BrokenPipe, "the writer has stopped".to_owned());
         let (kind, reason) = state.failed.get_or_insert(stopped).clone();
-        let waiting = std::mem::take(&mut state.told);
+        let waiting = std::mem::take(&mut state.on_flush);
         drop(state);
-        for told in waiting {
-            told(Err(io::Error::new(kind, reason.clone())));
+        for on_flush in waiting {
+            on_flush(Err(io::Error::new(kind, reason.clone())));
         }
     }
 }
@@ -316,7 +315,7 @@ impl Writer {
     pub(super) fn run(mut self) {
         loop {
             let (wake, state) = (&self.wal.wake, self.wal.lock());
-            // Both: what was wanted when the log was closed may have gone out with the batch before.
+            // Check both flags: the previous flush may have cleared the request that `close` made.
             let is_idle = |state: &mut State| !state.is_wanted && !state.is_closing;
             let mut state = match self.mark.as_ref().and_then(EndMark::sync_due_in) {
                 Some(timeout) => {
@@ -340,7 +339,7 @@ impl Writer {
         }
     }
 
-    /// Writes what has gathered, and tells who waits for it.
+    /// Writes the pending batch, and calls its callbacks.
     pub(super) fn flush(&mut self) {
         let mut state = self.wal.lock();
         let mut batch = state.take(self.wal.sizes.segment_bytes);
@@ -359,8 +358,8 @@ impl Writer {
             state.spare = batch.bytes;
         }
         drop(state);
-        for told in batch.told {
-            told(match &failed {
+        for on_flush in batch.on_flush {
+            on_flush(match &failed {
                 None => Ok(()),
                 Some((kind, reason)) => Err(io::Error::new(*kind, reason.clone())),
             });
@@ -402,7 +401,6 @@ pub(super) fn damaged(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
 
-/// For a new file.
 fn seed() -> u64 {
     uuid::Uuid::new_v4().as_u64_pair().0
 }

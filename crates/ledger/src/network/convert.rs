@@ -12,7 +12,6 @@ use crate::MemberId;
 use crate::log::{payload_from_parts, payload_parts};
 use crate::raft::{Entry, LogId, TypeConfig, Vote};
 
-/// A message that this version cannot read.
 fn invalid(what: &str, reason: impl std::fmt::Display) -> Status {
     Status::invalid_argument(format!("{what}: {reason}"))
 }

@@ -1,7 +1,7 @@
-//! What goes with every message between members, so that none is taken by whom it was not meant for.
+//! Metadata on every message between members, which lets the wrong recipient reject it.
 //!
-//! An address may have gone to another member, and a cluster that was restored from a backup may have members of before
-//! the disaster that still run: they share its id and not its history.
+//! An address may have passed to another member. After a restore, old members may also still be
+//! running, with the same cluster id but a different history.
 
 use tokio::sync::watch;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
@@ -10,13 +10,13 @@ use tonic::{Request, Status};
 
 use crate::MemberId;
 
-/// The member that is spoken to.
+/// The recipient's member id.
 const TO: &str = "x-bessemer-to-member";
 
-/// The history that the speaker belongs to; absent while it knows none.
+/// The sender's history id; absent until it has one.
 const HISTORY: &str = "x-bessemer-history";
 
-/// Adds what goes with a message to member `to`.
+/// Adds the metadata to messages for member `to`.
 #[derive(Debug, Clone)]
 pub(crate) struct Envelope {
     pub(super) to: MemberId,
@@ -34,7 +34,7 @@ impl Interceptor for Envelope {
     }
 }
 
-/// Whether a message is meant for this member.
+/// Rejects a message that is meant for another member or history.
 pub(super) fn check(
     metadata: &MetadataMap,
     me: MemberId,
@@ -54,7 +54,7 @@ pub(super) fn check(
     }
 }
 
-/// Whether a member has sent a message, and so somebody who applies the log, too.
+/// Whether the sender is a member, and therefore applies the log too.
 pub(super) fn is_from_member(metadata: &MetadataMap) -> bool {
     metadata.contains_key(TO)
 }

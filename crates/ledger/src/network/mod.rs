@@ -1,4 +1,5 @@
-//! How members reach each other: one gRPC channel for each purpose and peer, so that bulk never delays a heartbeat.
+//! Connections between members. Each purpose and peer has its own gRPC channel, so that bulk
+//! transfers never delay a heartbeat.
 
 mod convert;
 mod envelope;
@@ -38,8 +39,7 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Covers the TCP and TLS handshakes with a distant or busy peer.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// An open connection on which nothing is heard for an interval and then a timeout is given up: a machine that lost its
-/// power sends no goodbye.
+/// Keepalives detect half-open connections, such as after a peer's power failure.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -53,7 +53,7 @@ pub(crate) struct BadAddress {
     source: InvalidUrl,
 }
 
-/// Clients of other members, each with connections of its own. Clones are alike.
+/// Creates clients for other members, each with its own connection.
 #[derive(Debug, Clone)]
 pub(crate) struct Dialler {
     pub(crate) transport: Transport,
@@ -87,7 +87,7 @@ impl Dialler {
     }
 }
 
-/// Clients for what is asked of members now and then. Clones share connections.
+/// Cached clients for infrequent requests. Clones share connections.
 #[derive(Debug, Clone)]
 pub(crate) struct Clients {
     dialler: Dialler,
@@ -111,7 +111,7 @@ impl Clients {
     }
 }
 
-/// An answer that comes in time.
+/// Applies a timeout to a call.
 async fn within<T>(
     limit: Duration,
     call: impl Future<Output = Result<T, Status>>,
@@ -120,7 +120,7 @@ async fn within<T>(
     answer.map_err(|_| Status::deadline_exceeded(format!("no answer within {limit:?}")))?
 }
 
-/// Work that waits for the disk.
+/// Runs disk I/O on the blocking pool.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
@@ -136,7 +136,7 @@ pub(crate) struct Network {
     timeout: Duration,
     store: Arc<Store>,
     pub(crate) awaited: Awaited,
-    /// Dropped when the store is used no more.
+    /// Dropped after the last use of the store.
     in_use: TaskTrackerToken,
 }
 

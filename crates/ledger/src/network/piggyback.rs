@@ -1,8 +1,9 @@
-//! Has the news of a commit travel with the next entries.
+//! Piggybacks the commit index on the next entries.
 //!
-//! Raft tells every follower of every commit by a message of its own, which doubles the messages, and wakes the followers just
-//! when the leader has a client to answer. So such a message waits a moment, and is dropped if another one follows: that says
-//! the same. It does not wait when a member does.
+//! Raft sends each follower a separate message for every commit. That doubles the messages, and
+//! wakes the followers just when the leader must respond to a client. Such a message is therefore
+//! delayed briefly, and dropped if another supersedes it. It is not delayed while a member is
+//! waiting for the commit.
 
 use std::time::Duration;
 
@@ -12,12 +13,12 @@ use tokio::sync::watch;
 
 use crate::raft::TypeConfig;
 
-/// How much later a follower may hear of a commit that no member waits for.
+/// The longest delay of a commit notification that no member waits for.
 pub(super) const LINGER: Duration = Duration::from_millis(2);
 
 type Request = AppendEntriesRequest<TypeConfig>;
 
-/// The newest entry that another member waits to apply, as it has a caller to answer. Clones share it.
+/// The highest log index that another member must apply to respond to a client. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Awaited(watch::Sender<u64>);
 
@@ -27,15 +28,15 @@ impl Awaited {
         self.0.send_if_modified(|newest| std::mem::replace(newest, index.max(*newest)) < index);
     }
 
-    /// Returns when one waits for an entry after that at `index`.
+    /// Resolves once a member waits for an entry after `index`.
     async fn after(&self, index: u64) {
-        // The sender is right here.
+        // Cannot fail: `self` owns the sender.
         let _ = self.0.subscribe().wait_for(|newest| *newest > index).await;
     }
 }
 
-/// The requests to one follower, but for those without entries that another one follows within `linger`. The first never
-/// waits: it may be a heartbeat or a probe.
+/// Filters the requests to one follower: one without entries is dropped if another follows within
+/// `linger`. The first is never delayed, because it may be a heartbeat or a probe.
 pub(super) fn piggybacked(
     requests: impl Stream<Item = Request> + Unpin,
     awaited: Awaited,
@@ -73,7 +74,7 @@ mod tests {
 
     const FOR_EVER: Duration = Duration::from_secs(3600);
 
-    /// Tells that `committed` is, and brings so many entries after it.
+    /// A request with the commit index `committed`, and `entries` entries after it.
     fn request((committed, entries): (u64, u64)) -> Request {
         let id = |index| LogId::new(1_u64.into(), index);
         let entry = |nth| Entry { log_id: id(committed + nth), payload: EntryPayload::Blank };
@@ -85,7 +86,7 @@ mod tests {
         }
     }
 
-    /// What is sent of a stream that has given these and stays open.
+    /// The output for an input stream that yields `given` and stays open.
     fn sent(
         given: Vec<(u64, u64)>,
         awaited: &Awaited,
@@ -101,14 +102,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn entries_and_the_first_request_never_wait() {
+    async fn sends_entries_and_first_request_immediately() {
         let given = vec![(1, 0), (1, 2), (2, 0), (3, 0), (3, 1), (4, 0)];
         let mut sent = sent(given, &Awaited::default(), FOR_EVER);
         assert_eq!(at_once(&mut sent), [(1, 0), (1, 2), (3, 1)]);
     }
 
     #[tokio::test]
-    async fn a_commit_is_told_as_soon_as_a_member_waits_for_it() {
+    async fn sends_awaited_commit_immediately() {
         let awaited = Awaited::default();
         let mut sent = sent(vec![(1, 1), (2, 0)], &awaited, FOR_EVER);
         awaited.note(1);
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_commit_that_nothing_follows_is_told_all_the_same() {
+    async fn sends_last_commit_after_linger() {
         let mut sent = sent(vec![(1, 1), (2, 0)], &Awaited::default(), LINGER).skip(1);
         let last = tokio::time::timeout(Duration::from_secs(10), sent.next()).await;
         assert_eq!(last, Ok(Some((2, 0))));

@@ -1,4 +1,4 @@
-//! What Raft asks of one peer.
+//! The client side of Raft's RPCs to one peer.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -72,7 +72,7 @@ impl Connection {
         }
     }
 
-    /// One rare message and its answer.
+    /// Makes an infrequent unary call.
     async fn ask<Q, A, F>(
         &self,
         question: &Q,
@@ -101,7 +101,7 @@ impl Connection {
     }
 }
 
-/// A peer that cannot be reached is tried less often; one that answers with an error is asked again at once.
+/// Classifies an error. Raft backs off from an unreachable peer, and retries other errors at once.
 fn failed(target: MemberId, status: &Status) -> RPCError<TypeConfig> {
     let reason = format!("member {target}: {}", status.message());
     match status.code() {
@@ -154,7 +154,7 @@ impl NetTransferLeader<TypeConfig> for Connection {
 }
 
 impl NetStreamAppend<TypeConfig> for Connection {
-    /// Requests go out without waiting for answers; gRPC keeps both in order.
+    /// Requests are pipelined. gRPC preserves the order of requests and responses.
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
@@ -167,7 +167,8 @@ impl NetStreamAppend<TypeConfig> for Connection {
             let target = self.target;
             let mut client = self.client()?;
             let input = piggybacked(input, self.awaited.clone(), LINGER);
-            // A request that cannot be encoded ends the stream; Raft sees the missing answer and starts anew.
+            // An encoding error ends the stream. Raft notices the missing response, and opens a new
+            // one.
             let requests = input.map(append_to_pb).scan((), move |(), encoded| {
                 let encoded = encoded.inspect_err(|error| {
                     tracing::error!(%target, %error, "cannot encode entries");

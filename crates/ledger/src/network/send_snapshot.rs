@@ -1,4 +1,5 @@
-//! Sends a snapshot: first the events that the peer lacks, then the state. The peer has all of history that this member keeps.
+//! Sends a snapshot: first the events that the peer lacks, then the state. The peer ends up with
+//! this member's whole retained history.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -25,26 +26,26 @@ const EVENTS_AT_ONCE_MAX: usize = 256;
 /// Bytes of state in one message.
 const SLICE_BYTES: usize = 256 << 10;
 
-/// Messages under way: enough to keep the network busy, few enough to bound memory.
+/// The channel's capacity: enough to keep the network busy, while bounding memory.
 const MESSAGES_WAITING_MAX: usize = 8;
 
-/// A peer that takes nothing for so long is given up.
+/// The transfer fails after this time without progress.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The peer must read and sync the whole state before it answers the end.
+/// The peer must read and sync the whole state before its final reply.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// What the peer learns first.
+/// The first message of a transfer.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Header {
     pub(super) vote: Vote,
     pub(super) record: SnapshotRecord,
-    /// The newest event that the sender keeps no more.
+    /// The last event that the sender's retention has dropped.
     #[serde(default)]
     pub(super) dropped: Tip,
 }
 
-/// Sends everything, and returns what the peer says of it.
+/// Transfers the snapshot, and returns the peer's response.
 pub(super) async fn send(
     mut client: Client,
     store: &Arc<Store>,

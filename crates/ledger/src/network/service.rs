@@ -1,4 +1,4 @@
-//! Answers the other members.
+//! The server side of the protocol between members.
 
 use std::fmt;
 use std::pin::Pin;
@@ -21,23 +21,22 @@ use super::{Awaited, blocking, envelope};
 use crate::MemberId;
 use crate::entry::Encoded;
 use crate::form::Role;
-use crate::membership::{Changer, Unchanged};
+use crate::membership::{AttemptError, Changer};
 use crate::propose::{Proposer, Refused};
 use crate::read::{Reader, read_index};
 use crate::removal::removed;
 use crate::route::{Failure, Route};
-use crate::standing::{Seat, Standing};
+use crate::standing::{Admission, MemberIdentity};
 use crate::status::known_members;
 use crate::store::{IncomingSnapshot, Store, StoredEvent};
 use crate::view::View;
 
-/// How long a leader is waited for before another member is told what it is.
+/// The time for which `GetRole` waits for the leader's confirmation.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The service through which members talk; mount it on the member's listener.
+/// The gRPC service for other members. Mount it on the member's listener.
 pub type RaftServiceServer = pb::raft_service_server::RaftServiceServer<PeerService>;
 
-/// Answers the other members.
 #[derive(Clone)]
 pub struct PeerService {
     pub(crate) route: Route,
@@ -46,9 +45,9 @@ pub struct PeerService {
     pub(crate) view: View,
     pub(crate) reader: Reader,
     pub(crate) changer: Changer,
-    pub(crate) seat: Seat,
+    pub(crate) identity: MemberIdentity,
     pub(crate) awaited: Awaited,
-    /// Held while a snapshot comes in: there is one file for it.
+    /// Serializes incoming snapshots, which share one temporary file.
     pub(crate) receiving: Arc<Mutex<()>>,
 }
 
@@ -62,24 +61,25 @@ type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 type Messages<T> = Request<Streaming<T>>;
 
 impl PeerService {
-    /// Whether a message is meant for this member.
+    /// Rejects a message that is meant for another member or history.
     fn check<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        envelope::check(request.metadata(), self.route.member_id, &self.seat.history())
+        envelope::check(request.metadata(), self.route.member_id, &self.identity.history())
     }
 
-    /// Whether it is, and this member may take part in what only members do.
-    fn check_seat<T>(&self, request: &Request<T>) -> Result<(), Status> {
+    /// As [`Self::check`], and also requires this member to be admitted.
+    fn check_admitted<T>(&self, request: &Request<T>) -> Result<(), Status> {
         self.check(request)?;
-        match &*self.seat.standing().borrow() {
-            Standing::Admitted => Ok(()),
-            Standing::Waits(what) => {
+        match &*self.identity.admission().borrow() {
+            Admission::Admitted => Ok(()),
+            Admission::Waits(what) => {
                 Err(Status::unavailable(format!("this member waits for {what}")))
             }
-            Standing::Refused(reason) => Err(Status::unavailable(reason.clone())),
+            Admission::Refused(reason) => Err(Status::unavailable(reason.clone())),
         }
     }
 
-    /// What another member is to the cluster. Confirmed, so that a member that was promoted is never called a learner.
+    /// Another member's role. The read is linearizable, so a promoted voter is never reported as a
+    /// learner.
     async fn role_of(&self, id: MemberId) -> Role {
         if !matches!(self.route.raft.is_initialized().await, Ok(true)) {
             return Role::NoCluster;
@@ -100,7 +100,7 @@ impl PeerService {
         }
     }
 
-    /// Waits until the metrics, which tell the membership, have got as far as the state, which may be a moment ahead.
+    /// Waits until the metrics, which hold the membership, have caught up with the applied state.
     async fn is_up_to_date(&self) -> bool {
         let applied = self.view.reached().last_applied;
         let mut metrics = self.route.raft.metrics();
@@ -127,7 +127,7 @@ impl PeerService {
         let header: Header = serde_json::from_slice(&header)
             .map_err(|error| Status::invalid_argument(format!("snapshot header: {error}")))?;
         let (store, dropped) = (Arc::clone(&self.store), header.dropped);
-        blocking(move || store.go_on_after(dropped).map_err(stopped)).await?;
+        blocking(move || store.skip_to(dropped).map_err(stopped)).await?;
         let mut incoming = self.store.receive_snapshot(header.record).map_err(stopped)?;
         reply(replies, Reply::AfterRevision(self.store.tip().revision.0)).await?;
         loop {
@@ -166,7 +166,7 @@ impl pb::raft_service_server::RaftService for PeerService {
         &self,
         request: Request<pb::RaftMessage>,
     ) -> Result<Response<pb::RaftMessage>, Status> {
-        self.check_seat(&request)?;
+        self.check_admitted(&request)?;
         let question = from_message(request.get_ref())?;
         let answer = self.route.raft.vote(question).await.map_err(stopped)?;
         to_message(&answer).map(Response::new)
@@ -176,7 +176,7 @@ impl pb::raft_service_server::RaftService for PeerService {
         &self,
         request: Request<pb::RaftMessage>,
     ) -> Result<Response<pb::RaftMessage>, Status> {
-        self.check_seat(&request)?;
+        self.check_admitted(&request)?;
         let question = from_message(request.get_ref())?;
         let answer = self.route.raft.pre_vote(question).await.map_err(stopped)?;
         to_message(&answer).map(Response::new)
@@ -186,7 +186,7 @@ impl pb::raft_service_server::RaftService for PeerService {
         &self,
         request: Request<pb::RaftMessage>,
     ) -> Result<Response<pb::RaftMessage>, Status> {
-        self.check_seat(&request)?;
+        self.check_admitted(&request)?;
         let question = from_message(request.get_ref())?;
         let answer = self.route.raft.handle_transfer_leader(question).await.map_err(stopped)?;
         to_message(&answer).map(Response::new)
@@ -196,15 +196,16 @@ impl pb::raft_service_server::RaftService for PeerService {
         &self,
         request: Messages<pb::AppendRequest>,
     ) -> Result<Response<Self::StreamAppendStream>, Status> {
-        self.check_seat(&request)?;
+        self.check_admitted(&request)?;
         let route = self.route.clone();
-        // A message that cannot be read ends the stream; the leader sees the missing answer and starts anew.
+        // A decoding error ends the stream. The leader notices the missing response, and opens a
+        // new one.
         let requests = request.into_inner().scan((), move |(), message| {
             let request = message.and_then(append_from_pb).inspect_err(|status| {
                 tracing::warn!(reason = status.message(), "an append stream ended");
             });
             if request.is_ok() {
-                route.hear();
+                route.record_leader_contact();
             }
             futures::future::ready(request.ok())
         });
@@ -217,13 +218,13 @@ impl pb::raft_service_server::RaftService for PeerService {
         &self,
         request: Messages<pb::SnapshotMessage>,
     ) -> Result<Response<Self::InstallSnapshotStream>, Status> {
-        self.check_seat(&request)?;
+        self.check_admitted(&request)?;
         let (replies, outgoing) = mpsc::channel(1);
         let service = self.clone();
         tokio::spawn(async move {
             if let Err(status) = service.receive_snapshot(request.into_inner(), &replies).await {
                 tracing::warn!(reason = status.message(), "a snapshot was not received");
-                // A leader that left needs no answer.
+                // The leader may have disconnected.
                 let _ = replies.send(Err(status)).await;
             }
         });
@@ -236,7 +237,7 @@ impl pb::raft_service_server::RaftService for PeerService {
     ) -> Result<Response<pb::ForwardResponse>, Status> {
         self.check(&request)?;
         let is_from_member = envelope::is_from_member(request.metadata());
-        // An entry that cannot be read would stop every member that applies it.
+        // Validate first: an undecodable entry would stop every member that applies it.
         let commands = request.into_inner().commands.into_iter().map(Encoded::read);
         let commands = commands
             .collect::<Result<_, _>>()
@@ -268,7 +269,7 @@ impl pb::raft_service_server::RaftService for PeerService {
                 self.awaited.note(index);
                 Ok(Response::new(pb::ReadIndexResponse { log_index: Some(index) }))
             }
-            Err(Failure::Again) => Err(Status::unavailable("this member does not lead")),
+            Err(Failure::Transient) => Err(Status::unavailable("this member does not lead")),
             Err(Failure::Stopped(reason)) => Err(Status::unavailable(reason)),
         }
     }
@@ -279,10 +280,10 @@ impl pb::raft_service_server::RaftService for PeerService {
     ) -> Result<Response<pb::RaftMessage>, Status> {
         self.check(&request)?;
         let change = from_message(request.get_ref())?;
-        let answer = match self.changer.lead_for_another(&change).await {
+        let answer = match self.changer.lead_forwarded(&change).await {
             Ok(changed) => Ok(changed),
-            Err(Unchanged::Failed(error)) => Err(error),
-            Err(Unchanged::Again(reason)) => return Err(Status::unavailable(reason)),
+            Err(AttemptError::Failed(error)) => Err(error),
+            Err(AttemptError::Transient(reason)) => return Err(Status::unavailable(reason)),
         };
         to_message(&answer).map(Response::new)
     }
@@ -321,9 +322,9 @@ impl pb::raft_service_server::RaftService for PeerService {
         request: Request<pb::RaftMessage>,
     ) -> Result<Response<pb::RaftMessage>, Status> {
         self.check(&request)?;
-        let seat = self.seat.clone();
-        blocking(move || seat.admit().map_err(stopped)).await?;
-        self.check_seat(&request)?;
+        let identity = self.identity.clone();
+        blocking(move || identity.admit().map_err(stopped)).await?;
+        self.check_admitted(&request)?;
         to_message(&()).map(Response::new)
     }
 
@@ -343,13 +344,13 @@ impl pb::raft_service_server::RaftService for PeerService {
             .map(|id| id.index);
         // A member without a log has replaced the one that a late notice is meant for.
         if known.is_some_and(|known| known < removed_at) {
-            self.seat.refuse(removed(self.route.member_id));
+            self.identity.refuse(removed(self.route.member_id));
         }
         to_message(&()).map(Response::new)
     }
 }
 
-/// This member cannot do its part any more; the others go on without it.
+/// Reports a fatal local error to a peer.
 fn stopped(error: impl fmt::Display) -> Status {
     Status::unavailable(error.to_string())
 }

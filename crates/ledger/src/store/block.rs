@@ -1,9 +1,9 @@
-//! How events that follow each other are laid out as one block. Pure.
+//! Encodes consecutive events as a block. No I/O.
 //!
-//! A block's body is a format byte, the length of what follows (u32, big endian), and that, compressed by zstd: the hashes of its
-//! first and of its last event (32 bytes each), and for each event the length of its record (u32, big endian) and the record.
-//! The hashes between follow from the records, which repeat each other's words; a hash is the one thing that no compression
-//! makes smaller.
+//! A block's body is a format byte, the uncompressed length (u32, big endian), and a zstd frame.
+//! The frame holds the hashes of the first and last events (32 bytes each), then each event's
+//! record length (u32, big endian) and record. Records compress well but hashes do not, so the
+//! hashes in between are recomputed.
 
 use std::io;
 
@@ -17,21 +17,22 @@ use super::files::Block;
 /// Version of the layout above.
 const FORMAT: u8 = 3;
 
-/// Length from which a block takes no further event, uncompressed. One event costs a reader the whole block.
+/// The uncompressed size at which a block is closed. Reading one event decompresses its whole
+/// block.
 const BYTES_TARGET: usize = 32 << 10;
 
 const HASH_BYTES: usize = 32;
 
-/// No block is longer: that of one event with the largest config drive.
+/// The hard limit, which fits one event with the largest config drive.
 const BYTES_MAX: usize = 64 << 20;
 
-/// The fastest that zstd is with a ratio to speak of.
+/// The fastest zstd level with a useful ratio.
 const COMPRESSION_LEVEL: i32 = 1;
 
-/// Packs events that follow each other into as few blocks as their lengths allow.
+/// Packs consecutive events into as few blocks as possible.
 ///
 /// # Errors
-/// When zstd has no memory.
+/// If zstd runs out of memory.
 pub(super) fn pack<'a>(events: impl Iterator<Item = &'a StoredEvent>) -> io::Result<Vec<Block>> {
     let mut compressor = Compressor::new(COMPRESSION_LEVEL)?;
     let mut blocks = Vec::new();
@@ -61,7 +62,7 @@ fn length(bytes: &[u8]) -> u32 {
     u32::try_from(bytes.len()).expect("proposals are bounded far below 4 GiB")
 }
 
-/// The events of a block; none when it is not what [`pack`] made.
+/// The inverse of [`pack`]; `None` if the block is malformed.
 pub(super) fn unpack(block: &Block) -> Option<Vec<StoredEvent>> {
     let mut body = block.body.as_slice();
     if body.try_get_u8().ok()? != FORMAT {
@@ -112,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_are_alike_take_little_room() {
+    fn compresses_similar_records() {
         let blocks = pack(events(1, &[700; 1000]).iter()).unwrap();
         let bytes: usize = blocks.iter().map(|block| block.body.len()).sum();
         assert!(bytes < 1000 * 700 / 5, "{bytes}");
@@ -120,7 +121,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_packed_is_unpacked(
+        fn pack_round_trips(
             first in 1_u64..1 << 40,
             lengths in prop::collection::vec(0_usize..9000, 1..40),
         ) {
@@ -135,7 +136,7 @@ mod tests {
         }
 
         #[test]
-        fn a_block_that_was_cut_is_refused(lengths in prop::collection::vec(1_usize..300, 1..5), cut in 1_usize..300) {
+        fn rejects_truncated_block(lengths in prop::collection::vec(1_usize..300, 1..5), cut in 1_usize..300) {
             let mut block = pack(events(1, &lengths).iter()).unwrap().remove(0);
             unpack(&block).unwrap();
             block.body.truncate(block.body.len().saturating_sub(cut));
@@ -143,7 +144,7 @@ mod tests {
         }
 
         #[test]
-        fn garbage_is_refused(mut body in prop::collection::vec(any::<u8>(), 0..200), count in any::<u32>()) {
+        fn rejects_garbage(mut body in prop::collection::vec(any::<u8>(), 0..200), count in any::<u32>()) {
             prop_assert_eq!(unpack(&Block { first: Revision(1), count, body: body.clone() }), None);
             if let Some(format) = body.first_mut() {
                 *format = FORMAT;

@@ -1,4 +1,4 @@
-//! The directory of a store: when it is free again, and what a process that ended has left in it.
+//! Waits for a store's file lock, and cleans up after a crash.
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -9,10 +9,10 @@ use super::tree::DIR;
 
 /// How long sled's threads may hold its files after the last use.
 const RELEASE_LIMIT: Duration = Duration::from_secs(5);
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Waits when it is dropped, after the tree was, until the files are free: sled's own threads let go of them a moment
-/// later, and the directory may be opened again at once.
+/// On drop, waits until sled's threads have released the lock, so that the directory can be
+/// reopened at once. Must be dropped after the tree.
 #[derive(Debug)]
 pub(super) struct Released {
     locked: PathBuf,
@@ -34,17 +34,17 @@ impl Drop for Released {
         let deadline = Instant::now() + RELEASE_LIMIT;
         while matches!(file.try_lock(), Err(TryLockError::WouldBlock)) && Instant::now() < deadline
         {
-            std::thread::sleep(LOOK_AGAIN);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
 
-/// Removes what was still being written when the last process ended. Even opening needs room on the disk; and when sled
-/// had none, it would take its own unfinished file for its newest from then on.
+/// Removes files that the last process left incomplete. Opening needs free space, and after a full
+/// disk sled would mistake its incomplete snapshot for its latest.
 pub(super) fn remove_unfinished(dir: &Path) -> std::io::Result<()> {
     let index = dir.join(DIR);
     let Ok(lock) = File::open(index.join("db")) else { return Ok(()) };
-    // Another process uses the directory: sled will say so.
+    // Another process holds the lock, which sled will report.
     if lock.try_lock().is_err() {
         return Ok(());
     }

@@ -1,12 +1,13 @@
-//! Event files: blocks of events one behind the other, in files that are made, synced and dropped whole.
+//! Append-only files of event blocks. Each file is synced and deleted as a unit.
 //!
 //! ```text
 //! file    magic "BSMREVT1" | block | block ...
 //! block   length of the body u32 | first revision u64 | events u32 | CRC-32 of these three and the body u32 | body
 //! ```
 //!
-//! Numbers are big endian; a file is named after the revision that it begins with. What was written since the last sync may
-//! be lost or torn by a crash. The first block that is not whole ends history then, and the log gives the rest again.
+//! Numbers are big endian. A file is named after its first revision. A crash may lose or tear
+//! writes since the last sync. History then ends at the first invalid block, and log replay
+//! regenerates the rest.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -22,17 +23,16 @@ use bytes::{Buf, BufMut};
 const MAGIC: &[u8; 8] = b"BSMREVT1";
 const HEADER_BYTES: usize = 20;
 
-/// A file takes no further block from here on, unless the store is told another length.
+/// The default size at which a new file starts.
 pub(crate) const FILE_BYTES: u64 = 64 << 20;
 
-/// Some events that follow each other, as they are stored.
+/// Consecutive events in their stored form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Block {
     /// The revision of the first.
     pub(super) first: Revision,
-    /// How many there are.
     pub(super) count: u32,
-    /// What [`super::block`] makes of them.
+    /// The events, encoded by [`super::block`].
     pub(super) body: Vec<u8>,
 }
 
@@ -52,7 +52,7 @@ impl Block {
         out.put_slice(&self.body);
     }
 
-    /// The block that `bytes` are, if they are a whole one.
+    /// Decodes `bytes` if they are exactly one valid block.
     fn read(bytes: &[u8]) -> Option<Self> {
         let (mut header, body) = bytes.split_at_checked(HEADER_BYTES)?;
         let expected = check(&header[..HEADER_BYTES - 4], body);
@@ -70,28 +70,25 @@ fn check(header: &[u8], body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Where a block is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Place {
-    /// Names the file.
+pub(super) struct Location {
+    /// The file's first revision, which is its name.
     pub(super) file: Revision,
-    /// Where in it the block begins.
     pub(super) offset_bytes: u64,
     /// Length with its header.
     pub(super) length_bytes: u32,
 }
 
-impl Place {
+impl Location {
     const fn end_bytes(&self) -> u64 {
         self.offset_bytes + self.length_bytes as u64
     }
 }
 
-/// A block that was found whole, without what is in it: there may be gigabytes to look through.
+/// A valid block that a scan found. Its body is omitted, because a scan may cover gigabytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Found {
-    /// Where it is.
-    pub(super) place: Place,
+    pub(super) location: Location,
     /// The revision of its first event.
     pub(super) first: Revision,
     /// The revision after its last.
@@ -102,21 +99,21 @@ pub(super) struct Found {
 #[derive(Debug)]
 pub(super) struct Files {
     dir: PathBuf,
-    /// A file takes no further block from here on.
+    /// The size at which a new file starts.
     file_bytes: u64,
     open: Mutex<Open>,
 }
 
 #[derive(Debug, Default)]
 struct Open {
-    /// The files there are, by the revision that each begins with.
+    /// The first revision of each file.
     names: BTreeSet<Revision>,
     newest: Option<Newest>,
-    /// The one that was read last: a reader stays in a file for long.
+    /// The most recently read file, cached because reads are mostly sequential.
     read: Option<(Revision, Arc<File>)>,
 }
 
-/// The file that is written.
+/// The file that is being appended to.
 #[derive(Debug, Clone)]
 struct Newest {
     name: Revision,
@@ -126,8 +123,8 @@ struct Newest {
 }
 
 impl Files {
-    /// Opens the files in `dir`, which is made if it is not there. [`Files::end_at`] must be called before anything is
-    /// written.
+    /// Opens the files in `dir`, creating it if needed. Call [`Files::end_at`] before the first
+    /// write.
     pub(super) fn open(dir: PathBuf, file_bytes: u64) -> io::Result<Self> {
         fs::create_dir_all(&dir)?;
         let mut names = BTreeSet::new();
@@ -139,12 +136,12 @@ impl Files {
         Ok(Self { dir, file_bytes, open: Mutex::new(Open { names, ..Open::default() }) })
     }
 
-    /// Nothing is left half done by a panic: names and ends are noted after what they speak of was done.
+    /// Ignores poisoning: names and offsets are updated only after their I/O has succeeded.
     fn lock(&self) -> MutexGuard<'_, Open> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The files there are, by the revision that each begins with.
+    /// The first revision of each file.
     pub(super) fn names(&self) -> BTreeSet<Revision> {
         self.lock().names.clone()
     }
@@ -153,8 +150,8 @@ impl Files {
         self.dir.join(format!("{:016x}", file.0))
     }
 
-    /// Adds blocks behind the newest one, all in one file. One at a time; readers go on meanwhile.
-    pub(super) fn append(&self, blocks: &[Block]) -> io::Result<Vec<Place>> {
+    /// Appends blocks to a single file. Allows one writer, and concurrent readers.
+    pub(super) fn append(&self, blocks: &[Block]) -> io::Result<Vec<Location>> {
         let Some(first) = blocks.first() else { return Ok(Vec::new()) };
         let newest = self.lock().newest.clone().filter(|newest| newest.end_bytes < self.file_bytes);
         let Newest { name, file, end_bytes } = match newest {
@@ -164,11 +161,11 @@ impl Files {
         let mut bytes = Vec::with_capacity(
             blocks.iter().map(|block| HEADER_BYTES + block.body.len()).sum::<usize>(),
         );
-        let mut places = Vec::with_capacity(blocks.len());
+        let mut locations = Vec::with_capacity(blocks.len());
         for block in blocks {
             let start = bytes.len();
             block.put(&mut bytes);
-            places.push(Place {
+            locations.push(Location {
                 file: name,
                 offset_bytes: end_bytes + start as u64,
                 length_bytes: u32::try_from(bytes.len() - start).map_err(io::Error::other)?,
@@ -177,10 +174,10 @@ impl Files {
         file.write_all_at(&bytes, end_bytes)?;
         let end_bytes = end_bytes + bytes.len() as u64;
         self.lock().newest = Some(Newest { name, file, end_bytes });
-        Ok(places)
+        Ok(locations)
     }
 
-    /// Begins a file. The one before is complete from then on, and synced.
+    /// Syncs the current file, and starts a new one.
     fn begin(&self, name: Revision) -> io::Result<Newest> {
         self.sync()?;
         let file = self.create(name)?;
@@ -200,11 +197,11 @@ impl Files {
         Ok(Arc::new(file))
     }
 
-    /// The block at a place; none when what is there is not a whole one.
-    pub(super) fn read(&self, place: Place) -> io::Result<Option<Block>> {
-        let file = self.file(place.file)?;
-        let mut bytes = vec![0; place.length_bytes as usize];
-        match file.read_exact_at(&mut bytes, place.offset_bytes) {
+    /// Reads a block; `None` if it is truncated or corrupt.
+    pub(super) fn read(&self, location: Location) -> io::Result<Option<Block>> {
+        let file = self.file(location.file)?;
+        let mut bytes = vec![0; location.length_bytes as usize];
+        match file.read_exact_at(&mut bytes, location.offset_bytes) {
             Ok(()) => Ok(Block::read(&bytes)),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
             Err(error) => Err(error),
@@ -223,8 +220,8 @@ impl Files {
         Ok(file)
     }
 
-    /// The whole blocks from `start` on, or from the first file on, up to the first that is not whole.
-    pub(super) fn follow(&self, start: Option<Place>) -> io::Result<Vec<Found>> {
+    /// Scans from `start`, or from the first file, up to the first invalid block.
+    pub(super) fn follow(&self, start: Option<Location>) -> io::Result<Vec<Found>> {
         let names = self.names();
         let from = start.map_or(Revision(0), |start| start.file);
         let mut found: Vec<Found> = Vec::new();
@@ -244,20 +241,20 @@ impl Files {
                     .filter(|block| next.is_none_or(|next| next == block.first));
                 let Some(block) = block else { return Ok(found) };
                 let length = HEADER_BYTES + block.body.len();
-                let place = Place {
+                let location = Location {
                     file,
                     offset_bytes: offset as u64,
                     length_bytes: u32::try_from(length).map_err(io::Error::other)?,
                 };
-                found.push(Found { place, first: block.first, end: block.end() });
+                found.push(Found { location, first: block.first, end: block.end() });
                 offset += length;
             }
         }
         Ok(found)
     }
 
-    /// Has history end behind the block at `last`, or be empty: what comes after it is dropped.
-    pub(super) fn end_at(&self, last: Option<Place>) -> io::Result<()> {
+    /// Truncates the history after the block at `last`. `None` removes all blocks.
+    pub(super) fn end_at(&self, last: Option<Location>) -> io::Result<()> {
         let mut open = self.lock();
         let later = last.map_or(Bound::Unbounded, |last| Bound::Excluded(last.file));
         self.remove(&mut open, (later, Bound::Unbounded))?;
@@ -294,7 +291,7 @@ impl Files {
     }
 }
 
-/// Length of the block at `offset`, by its own word.
+/// The length of the block at `offset`, from its unverified header.
 fn length_at(bytes: &[u8], offset: usize) -> Option<usize> {
     let body = bytes.get(offset..)?.first_chunk().map(|length| u32::from_be_bytes(*length))?;
     (body as usize).checked_add(HEADER_BYTES)

@@ -24,7 +24,7 @@ pub(super) fn history(count: u64) -> (State, Vec<StoredEvent>) {
     (state, events)
 }
 
-/// A store whose files take no second write.
+/// A store that starts a new file for each write.
 pub(super) fn open(dir: &Path) -> Store {
     Store::open(dir, CACHE_BYTES, 1).unwrap()
 }

@@ -1,7 +1,7 @@
-//! Events on disk: written in blocks, found by revision and by subject.
+//! Events on disk, written in blocks and indexed by revision and by subject.
 //!
-//! Up to the newest snapshot, events and what finds them are synced. What came after it is looked through when the store is
-//! opened, and ends where a crash has torn it; the log gives the rest again.
+//! Events and their index are synced up to the latest snapshot. Later events are scanned when the
+//! store opens, and truncated at a torn write. Log replay regenerates the rest.
 
 use std::path::Path;
 use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -9,25 +9,26 @@ use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use bessemer_domain::{Revision, Subject, Tip};
 use serde::Deserialize;
 
-use super::files::{Files, Place};
-use super::index::Gathered;
+use super::files::{Files, Location};
+use super::index::IndexBuffer;
 use super::recent::NewEvent;
 use super::tree::Tree;
 use super::{READ_BYTES_MAX, StoredEvent, block};
 use crate::StoreError;
 
-/// All events of a member but the newest.
+/// The events that have been written to disk.
 #[derive(Debug)]
 pub(super) struct History {
     tree: Tree,
     files: Files,
     /// The part of the index by subject that is not in the tree yet.
-    gathered: RwLock<Gathered>,
-    /// The block of the event that was last asked for by itself: a log that is applied again asks for one after the other.
+    gathered: RwLock<IndexBuffer>,
+    /// Caches the block of the last single-event read, because log replay reads events
+    /// sequentially.
     unpacked: Mutex<Vec<StoredEvent>>,
 }
 
-/// What of a record the index by subject needs: the rest would take most of the time of a start.
+/// The fields that the subject index needs. Decoding whole records would dominate the startup time.
 #[derive(Deserialize)]
 struct Numbered {
     subject: Subject,
@@ -35,7 +36,7 @@ struct Numbered {
 }
 
 impl History {
-    /// Opens what is in `dir`. Events up to `synced` must be there, but for those that are kept no more.
+    /// Opens the history in `dir`. All retained events up to `synced` must exist.
     pub(super) fn open(
         dir: &Path,
         tree: Tree,
@@ -46,24 +47,23 @@ impl History {
         let files = files.map_err(|error| tree.io("cannot open the events", &error))?;
         let dropped = tree.dropped()?.revision;
         let history = Self { tree, files, gathered: RwLock::default(), unpacked: Mutex::default() };
-        // A crash may have left them.
+        // A crash may have left files that retention had dropped.
         history.remove_upto(dropped)?;
         history.find_end(dropped, synced.max(dropped))?;
         history.gather(dropped)?;
         Ok(history)
     }
 
-    /// The sled tree.
     pub(super) const fn tree(&self) -> &Tree {
         &self.tree
     }
 
-    /// Finds the last event that a crash has left whole, and drops what is behind it.
+    /// Finds the last intact event, and truncates everything after it.
     fn find_end(&self, dropped: Revision, synced: Revision) -> Result<(), StoreError> {
         let start = if synced == dropped {
             None
         } else {
-            self.tree.places(synced, synced).next().transpose()?
+            self.tree.locations(synced, synced).next().transpose()?
         };
         let found = self.files.follow(start).map_err(|error| self.unreadable(&error))?;
         let end = found.last().map_or_else(|| dropped.next(), |last| last.end);
@@ -78,13 +78,13 @@ impl History {
             return Err(self.missing(dropped.next()));
         }
         let first = found.first().map_or(Revision(0), |first| first.first);
-        self.tree.remove_places(first..=Revision(u64::MAX))?;
-        self.tree.put_places(found.iter().map(|block| (block.first, block.place)))?;
-        let last = found.last().map(|last| last.place);
+        self.tree.remove_locations(first..=Revision(u64::MAX))?;
+        self.tree.put_locations(found.iter().map(|block| (block.first, block.location)))?;
+        let last = found.last().map(|last| last.location);
         self.files.end_at(last).map_err(|error| self.tree.io("cannot write events", &error))
     }
 
-    /// Notes again what was gathered when the store was last used.
+    /// Rebuilds the in-memory part of the subject index.
     fn gather(&self, dropped: Revision) -> Result<(), StoreError> {
         let (mut after, tip) = (self.tree.indexed()?.max(dropped), self.tip()?.revision);
         let mut gathered = self.gathered_mut();
@@ -101,36 +101,36 @@ impl History {
             }
             if gathered.is_full() {
                 self.tree.put_runs(&gathered, after)?;
-                *gathered = Gathered::default();
+                *gathered = IndexBuffer::default();
             }
         }
         Ok(())
     }
 
-    /// Notes are complete or not there: a panic leaves no half one.
-    fn gathered(&self) -> RwLockReadGuard<'_, Gathered> {
+    /// Ignores poisoning: a panic leaves no partial entry.
+    fn gathered(&self) -> RwLockReadGuard<'_, IndexBuffer> {
         self.gathered.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn gathered_mut(&self) -> RwLockWriteGuard<'_, Gathered> {
+    fn gathered_mut(&self) -> RwLockWriteGuard<'_, IndexBuffer> {
         self.gathered.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The newest event, kept or not.
+    /// The latest event, even if retention has dropped it.
     pub(super) fn tip(&self) -> Result<Tip, StoreError> {
-        let Some(place) = self.tree.last_place()? else { return self.tree.dropped() };
-        let events = self.block(place)?;
+        let Some(location) = self.tree.last_location()? else { return self.tree.dropped() };
+        let events = self.block(location)?;
         let last = events.last().map(|last| Tip { revision: last.revision, hash: last.hash });
         Ok(last.unwrap_or_default())
     }
 
-    /// Adds events behind the newest. One at a time; readers go on meanwhile.
+    /// Appends events. Allows one writer, and concurrent readers.
     pub(super) fn write(&self, events: &[NewEvent]) -> Result<(), StoreError> {
         let blocks = block::pack(events.iter().map(|event| &event.stored))
             .map_err(|error| self.tree.io("cannot compress", &error))?;
-        let places = self.files.append(&blocks);
-        let places = places.map_err(|error| self.tree.io("cannot write events", &error))?;
-        self.tree.put_places(blocks.iter().map(|block| block.first).zip(places))?;
+        let locations = self.files.append(&blocks);
+        let locations = locations.map_err(|error| self.tree.io("cannot write events", &error))?;
+        self.tree.put_locations(blocks.iter().map(|block| block.first).zip(locations))?;
         let mut gathered = self.gathered_mut();
         let mut last = Revision(0);
         for NewEvent { subject, sequence, stored } in events {
@@ -141,12 +141,12 @@ impl History {
         drop(gathered);
         if is_full {
             self.tree.put_runs(&self.gathered(), last)?;
-            *self.gathered_mut() = Gathered::default();
+            *self.gathered_mut() = IndexBuffer::default();
         }
         Ok(())
     }
 
-    /// One event, which must be there.
+    /// Reads one event. Fails if it is missing.
     pub(super) fn event(&self, revision: Revision) -> Result<StoredEvent, StoreError> {
         let unpacked = || self.unpacked.lock().unwrap_or_else(PoisonError::into_inner);
         let among = |events: &[StoredEvent]| {
@@ -155,8 +155,8 @@ impl History {
         if let Some(event) = among(&unpacked()) {
             return Ok(event);
         }
-        let place = self.tree.places(revision, revision).next().transpose()?;
-        let events = self.block(place.ok_or_else(|| self.missing(revision))?)?;
+        let location = self.tree.locations(revision, revision).next().transpose()?;
+        let events = self.block(location.ok_or_else(|| self.missing(revision))?)?;
         let event = among(&events);
         *unpacked() = events;
         event.ok_or_else(|| self.missing(revision))
@@ -174,8 +174,8 @@ impl History {
             return Ok(events);
         }
         let mut bytes = 0;
-        for place in self.tree.places(after.next(), upto) {
-            for event in self.block(place?)? {
+        for location in self.tree.locations(after.next(), upto) {
+            for event in self.block(location?)? {
                 if event.revision <= after {
                     continue;
                 }
@@ -197,7 +197,8 @@ impl History {
         dropped: Revision,
         limit: usize,
     ) -> Result<Vec<(u64, Revision)>, StoreError> {
-        // Gathered ones first: what is written meanwhile is found twice, and the second time left out.
+        // Read the buffer before the tree: a concurrent flush then yields duplicates, which are
+        // skipped, and no gap.
         let gathered = self.gathered().of(subject).cloned();
         let (mut next, mut found) = (sequence, Vec::new());
         for run in self.tree.runs(subject, sequence).chain(gathered.map(Ok)) {
@@ -220,10 +221,10 @@ impl History {
         self.files.names().into_iter().skip(1).map(|next| Revision(next.0 - 1))
     }
 
-    /// Removes the files that begin with `upto` or before it, and what finds their events.
+    /// Removes the files that start at or before `upto`, and their index entries.
     pub(super) fn remove_upto(&self, upto: Revision) -> Result<(), StoreError> {
         self.gathered_mut().forget_upto(upto);
-        self.tree.remove_places(Revision(0)..=upto)?;
+        self.tree.remove_locations(Revision(0)..=upto)?;
         self.files.remove_upto(upto).map_err(|error| self.tree.io("cannot remove events", &error))
     }
 
@@ -232,16 +233,16 @@ impl History {
         self.files.sync().map_err(|error| self.tree.io("cannot sync events", &error))
     }
 
-    fn block(&self, place: Place) -> Result<Vec<StoredEvent>, StoreError> {
-        let block = match self.files.read(place) {
+    fn block(&self, location: Location) -> Result<Vec<StoredEvent>, StoreError> {
+        let block = match self.files.read(location) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                return Err(self.missing(place.file));
+                return Err(self.missing(location.file));
             }
             block => block.map_err(|error| self.unreadable(&error))?,
         };
         block.as_ref().and_then(block::unpack).ok_or_else(|| {
             let reason = "the block is damaged".to_owned();
-            let Place { file, offset_bytes, .. } = place;
+            let Location { file, offset_bytes, .. } = location;
             self.tree.corrupt(format!("byte {offset_bytes} of events/{:016x}", file.0), reason)
         })
     }
@@ -253,10 +254,10 @@ impl History {
     fn missing(&self, revision: Revision) -> StoreError {
         let indexed = self
             .tree
-            .places(revision, revision)
+            .locations(revision, revision)
             .next()
             .and_then(Result::ok)
-            .map(|place| place.file);
+            .map(|location| location.file);
         let file = indexed
             .or_else(|| self.files.names().range(..=revision).next_back().copied())
             .unwrap_or(revision);

@@ -1,27 +1,28 @@
-//! Which events are a subject's.
+//! The index of events by subject.
 //!
-//! Writing a key for each event would cost more than the event itself. So the newest entries are gathered in memory and
-//! written together, in the order of their keys, several of a subject as one. After a restart the gathered ones are
-//! made again from the events.
+//! A key for each event would cost more than the event itself. New entries are therefore buffered
+//! in memory and flushed in key order, with several of a subject under one key. After a restart,
+//! the buffer is rebuilt from the events.
 
 use bessemer_domain::{Revision, Subject};
 use hashbrown::HashMap;
 
-/// Entries that are gathered before they are written. The more there are, the fewer keys: most subjects have several.
+/// The number of buffered entries that triggers a flush. A larger buffer needs fewer keys, because
+/// most subjects have several entries.
 const GATHERED_MAX: usize = 524_288;
 
-/// Subjects that they are gathered of; one takes much more memory than an entry does.
+/// The number of buffered subjects that triggers a flush. A subject takes far more memory than an
+/// entry.
 const SUBJECTS_MAX: usize = 131_072;
 
 /// Revisions in one key's value: a value stays under 4 KiB.
 pub(super) const RUN_MAX: usize = 500;
 
-/// Revisions of a subject's events that follow each other in its own order.
+/// The revisions of consecutive events of one subject.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Run {
     /// The sequence of the first.
     pub(super) first_sequence: u64,
-    /// In order.
     pub(super) revisions: Vec<Revision>,
 }
 
@@ -35,20 +36,20 @@ impl Run {
 
 /// The entries that the tree does not have yet.
 #[derive(Debug, Default)]
-pub(super) struct Gathered {
-    /// The tree has those up to here.
+pub(super) struct IndexBuffer {
+    /// The tree has the entries up to this revision.
     after: Revision,
     runs: HashMap<Subject, Run>,
     count: usize,
 }
 
-impl Gathered {
-    /// Has events up to `after` be passed over: a crash can leave the tree ahead of them.
+impl IndexBuffer {
+    /// Skips events up to `after`: a crash can leave the tree ahead of the event files.
     pub(super) const fn begin_after(&mut self, after: Revision) {
         self.after = after;
     }
 
-    /// Notes an event; a subject's come in order.
+    /// Adds an event. Each subject's events must arrive in order.
     pub(super) fn note(&mut self, subject: &Subject, sequence: u64, revision: Revision) {
         if revision <= self.after {
             return;
@@ -62,7 +63,7 @@ impl Gathered {
         self.runs.insert(subject.clone(), run);
     }
 
-    /// Whether it is time to write them.
+    /// Whether a flush is due.
     pub(super) fn is_full(&self) -> bool {
         self.count >= GATHERED_MAX || self.runs.len() >= SUBJECTS_MAX
     }
@@ -77,7 +78,7 @@ impl Gathered {
         self.runs.get(subject)
     }
 
-    /// All of them, by subject.
+    /// All runs, ordered by subject.
     pub(super) fn runs(&self) -> impl Iterator<Item = (&Subject, Run)> {
         let mut runs: Vec<_> = self.runs.iter().collect();
         runs.sort_unstable_by_key(|(subject, _)| *subject);

@@ -1,7 +1,8 @@
-//! What the log can rebuild: events, their index by subject, and the newest snapshot.
+//! The data derived from the log: events, their index by subject, and the latest snapshot.
 //!
-//! New events are kept in memory ([`recent`]) and written to files by a thread of their own ([`history`], [`files`]); a sled
-//! tree has what finds them ([`tree`], [`index`]). The oldest can be dropped ([`retention`]).
+//! New events are buffered in memory ([`recent`]) and written to files by a dedicated thread
+//! ([`history`], [`files`]). A sled tree indexes them ([`tree`], [`index`]). The oldest can be
+//! dropped ([`retention`]).
 
 mod block;
 mod checkpoint;
@@ -33,20 +34,19 @@ pub(crate) use self::snapshot::{IncomingSnapshot, SnapshotFile, SnapshotRecord};
 use self::tree::Tree;
 use crate::StoreError;
 
-/// Records that one read returns together, so that a reader's memory stays bounded.
+/// The size limit of one read, which bounds a reader's memory.
 const READ_BYTES_MAX: usize = 1 << 20;
 
-/// Events that are usually added together, at the most.
+/// A capacity hint for the events of one call to `add`.
 const ADDED_USUAL: usize = 16;
 
-/// No client waits for the thread that writes events, so it gives way to those that they wait for. It still gets a third of
-/// the time of the one that applies commands, and needs less.
+/// The event writer is off the request path, so it runs at a lower priority. It still gets a third
+/// of the CPU time of the thread that applies commands, and needs less.
 const WRITER_NICENESS: i32 = 5;
 
-/// An event as it is kept.
+/// An event in its stored form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredEvent {
-    /// Its place in history.
     pub revision: Revision,
     /// Its record: one JSON object.
     pub record: Bytes,
@@ -59,15 +59,15 @@ pub struct StoredEvent {
 pub(crate) struct Store {
     history: Arc<History>,
     recent: Arc<Recent>,
-    /// Held while events are added: one may be applied while others are received.
+    /// Serializes appends: events can come from the log and from a snapshot transfer at once.
     adding: Mutex<Arena>,
-    /// Held while a snapshot becomes the newest: one may be built while another is received. Also while events are
-    /// dropped.
+    /// Serializes retention and the installation of snapshots: one may be built while another is
+    /// received.
     adopting: Mutex<()>,
-    /// The newest event that is kept no more. Held while events are read.
+    /// The last event that retention has dropped. Read-locked while events are read.
     dropped: RwLock<Tip>,
     writer: Option<JoinHandle<()>>,
-    /// Last, so that it goes when the tree is gone.
+    /// Declared last, so that it is dropped after the tree.
     _lock: Released,
 }
 
@@ -83,7 +83,7 @@ impl Drop for Store {
     }
 }
 
-/// Writes new events to the disk. There is one.
+/// The single thread that writes new events to disk.
 struct Writer {
     history: Arc<History>,
     recent: Arc<Recent>,
@@ -92,7 +92,7 @@ struct Writer {
 impl Writer {
     /// Runs until the store is closed or the disk fails.
     fn run(self) {
-        // Elsewhere it would be the whole process that gives way. Where it is forbidden, all works without.
+        // Only Linux has per-thread niceness. A failure to set it is harmless.
         if cfg!(target_os = "linux") {
             rustix::process::nice(WRITER_NICENESS).ok();
         }
@@ -106,7 +106,7 @@ impl Writer {
 }
 
 impl Drop for Writer {
-    /// Nothing is written any more, also when the writer ended by a panic: nobody is left waiting for it.
+    /// Fails all pending and future writes, so that no caller hangs even if the writer panicked.
     fn drop(&mut self) {
         let stopped = io::Error::other("the writer has stopped");
         self.recent.fail(self.history.tree().io("cannot write events", &stopped));
@@ -114,7 +114,7 @@ impl Drop for Writer {
 }
 
 impl Store {
-    /// Opens the store in `dir`, which must exist. A file of events takes no more from `file_bytes` on.
+    /// Opens the store in `dir`, which must exist. A new event file starts after `file_bytes`.
     pub(crate) fn open(dir: &Path, cache_bytes: u64, file_bytes: u64) -> Result<Self, StoreError> {
         let history = Arc::new(checkpoint::open_history(dir, cache_bytes, file_bytes)?);
         let dropped = RwLock::new(history.tree().dropped()?);
@@ -144,7 +144,8 @@ impl Store {
         self.recent.tip()
     }
 
-    /// Whether the event at `tip` is on disk, with that hash. Every event up to a snapshot must be, or be kept no more.
+    /// Verifies that the event at a snapshot's `tip` is on disk with that hash, unless retention
+    /// has dropped it.
     pub(crate) fn expect_tip(&self, tip: Tip) -> Result<(), StoreError> {
         self.recent.all_written()?;
         let dropped = self.hold();
@@ -158,13 +159,13 @@ impl Store {
         Err(self.tree().corrupt(format!("event {}", tip.revision), reason))
     }
 
-    /// Waits while too many events are to be written.
+    /// Blocks while the backlog of unwritten events is over its limit.
     pub(crate) fn wait_for_room(&self) -> Result<(), StoreError> {
         self.recent.wait_for_room()
     }
 
-    /// Adds events that follow each other; they can be read at once, and are on disk a moment later. Those that are
-    /// stored already must be the same, byte for byte: they were applied before a restart, and applying is
+    /// Appends consecutive events. They are readable at once, and written in the background. Events
+    /// that are replayed after a restart must match the stored bytes, because applying is
     /// deterministic.
     pub(crate) fn add(
         &self,
@@ -194,7 +195,7 @@ impl Store {
     fn compare(&self, event: &SealedEvent) -> Result<(), StoreError> {
         let (revision, dropped) = (event.record.revision, self.hold());
         if revision <= dropped.revision {
-            // There is nothing left to compare it with.
+            // Retention has dropped the stored event.
             return Ok(());
         }
         let stored = self.event(revision)?;
@@ -205,8 +206,8 @@ impl Store {
         Err(self.tree().corrupt(format!("event {revision}"), reason))
     }
 
-    /// Up to `limit` events after `after` and not after `upto`; fewer, but at least one, when they are large. Refused when
-    /// the first of them is kept no more.
+    /// Up to `limit` events after `after` and not after `upto`; fewer, but at least one, if they
+    /// are large. Fails if retention has dropped the first.
     pub(crate) fn events(
         &self,
         after: Revision,
@@ -220,7 +221,7 @@ impl Store {
         if let Some(events) = self.recent.events(after, upto, limit) {
             return Ok(events);
         }
-        // What is not in memory any more, or never was since the start, is on disk.
+        // Events that are not in memory are on disk.
         let mut events = self.history.events(after, upto.min(self.recent.written()), limit)?;
         let last = events.last().map_or(after, |last| last.revision);
         let rest = self.recent.events(last, upto, limit - events.len());
@@ -238,7 +239,8 @@ impl Store {
         limit: usize,
     ) -> Result<Vec<StoredEvent>, StoreError> {
         let dropped = self.hold();
-        // In this order: what is written meanwhile is found twice, and the second time left out.
+        // Read memory before the disk: a concurrent write then yields duplicates, which are
+        // skipped, and no gap.
         let unwritten = self.recent.unwritten_of(subject, sequence, upto);
         let next = sequence.saturating_add(1);
         let mut wanted = self.history.index(subject, next, dropped.revision, limit)?;
@@ -271,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_its_writer_the_store_takes_nothing() {
+    fn rejects_events_after_writer_stops() {
         let dir = tempfile::tempdir().unwrap();
         let tree = Tree::open(dir.path(), 1 << 20).unwrap();
         let history = History::open(dir.path(), tree, Revision(0), FILE_BYTES).unwrap();

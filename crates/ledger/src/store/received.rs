@@ -8,9 +8,9 @@ use super::{Store, StoredEvent};
 use crate::StoreError;
 
 impl Store {
-    /// Has history go on after an event of another member, which keeps none before it. What is here is older, and is
-    /// dropped. Changes nothing when history has come so far.
-    pub(crate) fn go_on_after(&self, dropped: Tip) -> Result<(), StoreError> {
+    /// Restarts the history after `dropped`, where the sender's retained history begins, and drops
+    /// the older local events. A no-op if this store has already reached that revision.
+    pub(crate) fn skip_to(&self, dropped: Tip) -> Result<(), StoreError> {
         let _adopting = self.adopting.lock().unwrap_or_else(PoisonError::into_inner);
         let _adding = self.adding.lock().unwrap_or_else(PoisonError::into_inner);
         if self.tip().revision >= dropped.revision {
@@ -18,7 +18,7 @@ impl Store {
         }
         self.recent.all_written()?;
         self.begin_after(dropped)?;
-        self.recent.go_on_after(dropped);
+        self.recent.skip_to(dropped);
         Ok(())
     }
 
@@ -26,7 +26,7 @@ impl Store {
     pub(crate) fn add_received(&self, events: &[StoredEvent]) -> Result<(), StoreError> {
         let Some(first) = events.first() else { return Ok(()) };
         self.wait_for_room()?;
-        // They may begin before the newest event: the log gives some of them meanwhile.
+        // They may overlap the stored events, because the log is applied concurrently.
         let (before, dropped) = (Revision(first.revision.0.saturating_sub(1)), self.dropped());
         let mut hash =
             if before == dropped.revision { dropped.hash } else { self.event(before)?.hash };
@@ -58,7 +58,7 @@ mod tests {
     use crate::store::fixture::{count_files, filled, history, open, tip};
 
     #[test]
-    fn events_are_received_that_the_log_has_given_meanwhile() {
+    fn accepts_events_that_overlap_applied_ones() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
         let (_, events) = history(6);
@@ -71,19 +71,20 @@ mod tests {
     }
 
     #[test]
-    fn history_goes_on_where_that_of_another_member_begins() {
+    fn skips_to_start_of_senders_history() {
         let dir = tempfile::tempdir().unwrap();
         let (_, events) = history(9);
         let store = filled(dir.path(), &events[..2]);
-        store.go_on_after(tip(&events[4])).unwrap();
+        store.skip_to(tip(&events[4])).unwrap();
         assert_eq!((store.tip(), count_files(dir.path())), (tip(&events[4]), 0));
         store.add_received(&events[6..]).unwrap_err();
         store.add_received(&events[5..]).unwrap();
-        // It has more than what that one lacks by now.
-        store.go_on_after(tip(&events[6])).unwrap();
+        // The store is already past this revision.
+        store.skip_to(tip(&events[6])).unwrap();
         drop(store);
 
-        // The transfer was cut off: the member goes on from its own snapshot, and its log gives older events again.
+        // After an interrupted transfer, the member resumes from its own snapshot and replays older
+        // events.
         let store = open(dir.path());
         store.expect_tip(tip(&events[1])).unwrap();
         let StoredEvent { record: bytes, hash, .. } = events[2].clone();

@@ -1,6 +1,6 @@
-//! The newest events, in memory: those that are still to be written to disk, and the last of those that are.
+//! An in-memory buffer of unwritten and recently written events.
 //!
-//! Commands are applied without waiting for a disk, and whoever follows history closely is served without one.
+//! It lets commands be applied, and up-to-date watchers be served, without disk I/O.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -15,20 +15,19 @@ use crate::StoreError;
 /// Events that are written at once.
 const WRITTEN_AT_ONCE_MAX: usize = 8192;
 
-/// How long events wait for others to be written with. The log has them meanwhile.
+/// The delay for batching writes. The Raft log provides durability meanwhile.
 const GATHERING: Duration = Duration::from_millis(50);
 
-/// So many bytes of them wait no longer.
+/// The backlog that triggers a write without that delay.
 const GATHERED_BYTES: usize = 2 << 20;
 
-/// Bytes of events that wait to be written. Beyond it, applying waits: a disk that is slower than the cluster must not
-/// fill the memory.
+/// The backlog at which applying blocks, so that a slow disk cannot exhaust memory.
 const UNWRITTEN_BYTES_MAX: usize = 32 << 20;
 
 /// Bytes of events that are kept after they were written.
 const KEPT_BYTES: usize = 1 << 20;
 
-/// Memory that is taken at once for records.
+/// The size of each arena allocation.
 const ARENA_BYTES: usize = 64 << 10;
 
 /// An event that was just applied.
@@ -39,13 +38,12 @@ pub(super) struct NewEvent {
     pub(super) stored: StoredEvent,
 }
 
-/// Memory that records are put into, one behind the other. Another thread frees them, which it does for many
-/// at once this way.
+/// Packs records into shared allocations, so that the writer thread frees many at once.
 #[derive(Debug, Default)]
 pub(super) struct Arena(BytesMut);
 
 impl Arena {
-    /// What is kept of an event.
+    /// Copies an event's record into the arena.
     pub(super) fn keep(&mut self, sealed: SealedEvent) -> NewEvent {
         let SealedEvent { record, bytes, hash } = sealed;
         if self.0.capacity() < bytes.len() {
@@ -58,7 +56,7 @@ impl Arena {
     }
 }
 
-/// The newest events, and who waits for something to become of them.
+/// The buffer, shared by the state machine, the writer and readers.
 #[derive(Debug)]
 pub(super) struct Recent {
     inner: Mutex<Inner>,
@@ -74,14 +72,14 @@ struct Inner {
     written: Revision,
     kept_bytes: usize,
     unwritten_bytes: usize,
-    /// Somebody waits until all is written.
+    /// A caller is waiting for a flush.
     is_urgent: bool,
     failure: Option<StoreError>,
     is_closed: bool,
 }
 
 impl Recent {
-    /// Nothing is newer than what the disk has.
+    /// An empty buffer that continues after `written`.
     pub(super) fn new(written: Tip) -> Self {
         let inner = Inner {
             events: VecDeque::new(),
@@ -96,7 +94,7 @@ impl Recent {
         Self { inner: Mutex::new(inner), changed: Condvar::new() }
     }
 
-    /// Nothing is left half done by a panic: every change is complete before anything can fail.
+    /// Ignores poisoning: every update completes before anything can panic.
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -121,7 +119,7 @@ impl Recent {
         self.lock().written
     }
 
-    /// Waits while too many events are to be written.
+    /// Blocks while the backlog of unwritten events is over its limit.
     pub(super) fn wait_for_room(&self) -> Result<(), StoreError> {
         let is_full = |inner: &Inner| inner.unwritten_bytes > UNWRITTEN_BYTES_MAX;
         let inner = self.wait_while(self.lock(), |inner| is_full(inner) && inner.failure.is_none());
@@ -142,15 +140,15 @@ impl Recent {
             inner.unwritten_bytes += record.len();
             inner.events.push_back(event);
         }
-        // In between, the writer sleeps.
+        // Wake the writer only when the backlog becomes nonempty or reaches the threshold.
         if before == 0 || (before < GATHERED_BYTES && inner.unwritten_bytes >= GATHERED_BYTES) {
             self.changed.notify_all();
         }
         Ok(())
     }
 
-    /// What is to be written next, as soon as there is enough or some has waited long enough. None once it is closed and
-    /// all is written.
+    /// Blocks until a batch is large or old enough to write. `None` once the buffer is closed and
+    /// drained.
     pub(super) fn to_write(&self) -> Option<Vec<NewEvent>> {
         let inner = self.wait_while(self.lock(), |inner| {
             inner.written == inner.newest.revision && !inner.is_closed
@@ -161,13 +159,13 @@ impl Recent {
                 inner.unwritten_bytes < GATHERED_BYTES && !inner.is_urgent && !inner.is_closed
             })
             .unwrap_or_else(PoisonError::into_inner);
-        let start = inner.place_after(inner.written)?;
+        let start = inner.position_after(inner.written)?;
         let events: Vec<_> =
             inner.events.range(start..).take(WRITTEN_AT_ONCE_MAX).cloned().collect();
         (!events.is_empty()).then_some(events)
     }
 
-    /// The disk has these now.
+    /// Marks events as written, and evicts old ones.
     pub(super) fn wrote(&self, events: &[NewEvent]) {
         let mut inner = self.lock();
         let Some(last) = events.last() else { return };
@@ -184,19 +182,19 @@ impl Recent {
             count += 1;
         }
         let forgotten: Vec<_> = inner.events.drain(..count).collect();
-        // Applying does not wait while they are freed.
+        // Free them outside the lock, so that applying is not blocked.
         drop(inner);
         self.changed.notify_all();
         drop(forgotten);
     }
 
-    /// The disk takes no more; everyone is told from now on, by the first failure.
+    /// Records a write failure. All later writes return the first one.
     pub(super) fn fail(&self, failure: StoreError) {
         self.lock().failure.get_or_insert(failure);
         self.changed.notify_all();
     }
 
-    /// Returns when the disk has everything that is here now.
+    /// Blocks until all currently buffered events are written.
     pub(super) fn all_written(&self) -> Result<(), StoreError> {
         let mut inner = self.lock();
         let newest = inner.newest.revision;
@@ -209,15 +207,15 @@ impl Recent {
         inner.failure.clone().map_or(Ok(()), Err)
     }
 
-    /// Forgets what is here, all of which is written, and goes on after a later event.
-    pub(super) fn go_on_after(&self, later: Tip) {
+    /// Clears the buffer, which must be fully written, and continues after `later`.
+    pub(super) fn skip_to(&self, later: Tip) {
         let mut inner = self.lock();
         inner.events.clear();
         inner.kept_bytes = 0;
         (inner.newest, inner.written) = (later, later.revision);
     }
 
-    /// Nothing is added any more.
+    /// Lets the writer exit once the buffer is drained.
     pub(super) fn close(&self) {
         self.lock().is_closed = true;
         self.changed.notify_all();
@@ -231,7 +229,7 @@ impl Recent {
         limit: usize,
     ) -> Option<Vec<StoredEvent>> {
         let inner = self.lock();
-        let start = inner.place_after(after)?;
+        let start = inner.position_after(after)?;
         let mut bytes = 0;
         let events = inner.events.range(start..).map(|event| &event.stored).take(limit);
         let events = events.take_while(|event| {
@@ -251,7 +249,7 @@ impl Recent {
         upto: Revision,
     ) -> Vec<(u64, Revision)> {
         let inner = self.lock();
-        let Some(start) = inner.place_after(inner.written) else { return Vec::new() };
+        let Some(start) = inner.position_after(inner.written) else { return Vec::new() };
         let wanted = inner.events.range(start..).filter(|event| {
             event.subject == *subject && event.sequence > sequence && event.stored.revision <= upto
         });
@@ -260,10 +258,10 @@ impl Recent {
 }
 
 impl Inner {
-    /// Where in `events` the event after `revision` is, or will be. None when it is here no more.
-    fn place_after(&self, revision: Revision) -> Option<usize> {
+    /// The position in `events` that follows `revision`; `None` if it is outside the buffer.
+    fn position_after(&self, revision: Revision) -> Option<usize> {
         let first = self.newest.revision.0 + 1 - self.events.len() as u64;
-        let place = usize::try_from((revision.0 + 1).checked_sub(first)?).ok()?;
-        (place <= self.events.len()).then_some(place)
+        let location = usize::try_from((revision.0 + 1).checked_sub(first)?).ok()?;
+        (location <= self.events.len()).then_some(location)
     }
 }

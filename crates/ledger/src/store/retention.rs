@@ -1,5 +1,5 @@
-//! What is kept no more. The oldest events are dropped, as whole files, and history begins after the last of them: its
-//! revision and hash are all that is left, so that the rest can still be checked.
+//! Event retention. The oldest events are deleted as whole files. The revision and hash of the last
+//! dropped event remain, so that the rest of the chain can be verified.
 
 use std::sync::{PoisonError, RwLockReadGuard};
 
@@ -10,18 +10,18 @@ use super::checkpoint::Checkpoint;
 use crate::StoreError;
 
 impl Store {
-    /// The newest event that is kept no more; the default when all are kept.
+    /// The last event that retention has dropped; the default if there is none.
     pub(crate) fn dropped(&self) -> Tip {
         *self.hold()
     }
 
-    /// The same. No other event is dropped while this is held.
+    /// As [`Self::dropped`], and blocks retention while the guard is held.
     pub(super) fn hold(&self) -> RwLockReadGuard<'_, Tip> {
         self.dropped.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Drops the oldest files whose events all happened before `before` and are in the newest snapshot, but never the
-    /// newest file. Reading and adding go on meanwhile.
+    /// Deletes the oldest files whose events all precede `before` and are covered by the latest
+    /// snapshot, but never the newest file. Reads and appends continue meanwhile.
     pub(crate) fn drop_events(&self, before: Timestamp) -> Result<(), StoreError> {
         let _adopting = self.adopting.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(snapshot) = self.snapshot()? else { return Ok(()) };
@@ -37,7 +37,7 @@ impl Store {
             if record.at > before.max(bessemer_runtime::clock::now().into()) {
                 continue;
             }
-            // No event is older than the one in front of it.
+            // Event times never decrease.
             if record.at >= before {
                 break;
             }
@@ -49,12 +49,12 @@ impl Store {
         Ok(())
     }
 
-    /// Has history begin after an event. Notes it first: what a crash leaves of the files is removed when the store is
-    /// opened.
+    /// Drops the events up to `dropped`. The boundary is stored first, so that opening the store
+    /// completes the deletion after a crash.
     pub(super) fn begin_after(&self, dropped: Tip) -> Result<(), StoreError> {
         Checkpoint { dropped, ..Checkpoint::of(self.tree())? }.write(self.tree())?;
         self.tree().set_dropped(dropped)?;
-        // Whoever reads from now on looks for nothing older.
+        // From here on, no reader accesses older events.
         *self.dropped.write().unwrap_or_else(PoisonError::into_inner) = dropped;
         self.history.remove_upto(dropped.revision)?;
         self.tree().remove_runs(dropped.revision)
@@ -72,14 +72,14 @@ mod tests {
     use crate::store::tree::Tree;
 
     #[test]
-    fn the_oldest_files_are_dropped_and_the_rest_can_be_read() {
+    fn drops_oldest_files_and_keeps_rest_readable() {
         let dir = tempfile::tempdir().unwrap();
         let (state, events) = history(6);
         let store = filled(dir.path(), &events);
         store.drop_events(Timestamp::from_micros(99)).unwrap();
         assert_eq!(store.dropped(), Tip::default(), "no snapshot has them");
         store.write_snapshot(&state, SnapshotMeta::default()).unwrap();
-        // The event of that time is not older than it.
+        // The bound is exclusive.
         store.drop_events(Timestamp::from_micros(4)).unwrap();
         assert_eq!(store.dropped(), tip(&events[2]));
 
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_between_noting_and_removing_leaves_no_older_file() {
+    fn open_completes_interrupted_deletion() {
         let dir = tempfile::tempdir().unwrap();
         let (state, events) = history(5);
         let store = filled(dir.path(), &events);

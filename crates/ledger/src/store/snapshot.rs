@@ -1,7 +1,7 @@
 //! Snapshots: the state as a file, and its record in the store.
 //!
-//! A snapshot counts from the moment its record is on disk; the file is complete and synced before that. The log before
-//! it may be dropped then, because the same sync put every event up to it on disk.
+//! A snapshot is committed when its record is durable. The file and all events up to it are synced
+//! first, so the earlier log may then be purged.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -23,10 +23,8 @@ use crate::raft::SnapshotMeta;
 /// Version of the record and of the file.
 const FORMAT: u8 = 1;
 
-/// What is written at a time.
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// All snapshot files begin so.
 const FILE_PREFIX: &str = "snapshot";
 
 /// Whether a file of this name is a snapshot that is still being written.
@@ -52,15 +50,15 @@ pub(super) fn index(tree: &Tree, record: &SnapshotRecord) -> Result<(), StoreErr
     tree.set_snapshot(bytes)
 }
 
-/// What the store knows of a snapshot.
+/// A snapshot's metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotRecord {
     format: u8,
     /// Name in the data directory.
     pub(super) file: String,
-    /// What the log has given up to it.
+    /// The last log id and the membership.
     pub(crate) meta: SnapshotMeta,
-    /// The newest event up to it.
+    /// The last event that it includes.
     pub(crate) tip: Tip,
     /// Length of the file.
     pub(crate) size_bytes: u64,
@@ -99,7 +97,6 @@ pub(super) fn newest(tree: &Tree) -> Result<Option<SnapshotFile>, StoreError> {
 }
 
 impl Store {
-    /// Where it is.
     pub(crate) fn dir(&self) -> &Path {
         self.tree().dir()
     }
@@ -109,7 +106,7 @@ impl Store {
         newest(self.tree())
     }
 
-    /// Reads a snapshot's state and checks that it is what was written.
+    /// Reads and verifies a snapshot's state.
     pub(crate) fn read_snapshot(&self, snapshot: &SnapshotFile) -> Result<State, StoreError> {
         let refuse = |reason: String| {
             self.tree().corrupt(format!("snapshot {}", snapshot.path.display()), reason)
@@ -125,7 +122,7 @@ impl Store {
         Ok(state)
     }
 
-    /// Writes a state as the newest snapshot. Takes long; other work goes on meanwhile.
+    /// Writes a state as the latest snapshot. Slow, but does not block other operations.
     pub(crate) fn write_snapshot(
         &self,
         state: &State,
@@ -141,7 +138,7 @@ impl Store {
             Ok((digesting.bytes, hex::encode(digesting.sha256.finalize())))
         };
         let (size_bytes, sha256) = write().map_err(|error| {
-            // It may have taken the last room on the disk.
+            // The partial file may have filled the disk.
             fs::remove_file(&path).ok();
             self.tree().io("cannot write a snapshot", &error)
         })?;
@@ -169,7 +166,7 @@ impl Store {
         fs::rename(from, &path)
             .and_then(|()| File::open(self.tree().dir())?.sync_all())
             .map_err(|error| tree.io("cannot name a snapshot", &error))?;
-        // Before the record, which says that they are there.
+        // The events must be durable before the record that refers to them.
         self.recent.all_written()?;
         self.history.sync()?;
         Checkpoint { snapshot: Some(record.clone()), dropped: tree.dropped()? }.write(tree)?;
@@ -184,7 +181,7 @@ impl Store {
         self.tree().dir().join(format!("{FILE_PREFIX}.{doing}"))
     }
 
-    /// Starts to take a snapshot from another member. One at a time.
+    /// Starts receiving a snapshot from another member. Only one transfer may run at a time.
     pub(crate) fn receive_snapshot(
         &self,
         record: SnapshotRecord,
@@ -208,7 +205,7 @@ impl Store {
     }
 }
 
-/// Never a name that was used before: the recorded file must stay as it is until the next record is on disk.
+/// A unique name, because the current file must stay intact until the next record is durable.
 fn file_name(meta: &SnapshotMeta) -> String {
     let index = meta.last_log_id.map_or(0, |id| id.index);
     format!("{FILE_PREFIX}-{index}-{}.json", Uuid::new_v4().simple())
@@ -248,7 +245,7 @@ impl IncomingSnapshot {
     }
 }
 
-/// Digests and counts what is written.
+/// Hashes and counts the written bytes.
 struct Digesting {
     file: File,
     sha256: Sha256,

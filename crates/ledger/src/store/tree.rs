@@ -1,15 +1,15 @@
-//! The sled tree: what finds events, and the record of the newest snapshot.
+//! The sled tree, which holds the event indexes and the record of the latest snapshot.
 //!
 //! | key | value |
 //! |---|---|
-//! | `b` revision | place of the block of events that begins with it |
+//! | `b` revision | location of the block of events that begins with it |
 //! | `s` subject, a zero byte, sequence | revisions of the subject's events from that sequence on |
-//! | `indexed` | the revision that the `s` keys reach |
-//! | `format`, `snapshot` | version of this layout; the newest snapshot |
-//! | `dropped` | revision and hash of the newest event that is kept no more |
+//! | `indexed` | the last revision that the `s` keys cover |
+//! | `format`, `snapshot` | version of this layout; the latest snapshot |
+//! | `dropped` | revision and hash of the last event that retention has dropped |
 //!
-//! Numbers are big endian, so that order of keys is order of history. Values stay far under 128 KiB: sled moves larger pages
-//! into files of their own, which it does not sync.
+//! Numbers are big endian, so that keys sort in history order. Values stay far under 128 KiB: sled
+//! moves larger pages into separate files, which it does not sync.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -21,8 +21,8 @@ use bytes::{Buf, BufMut};
 use sled::{Batch, Db, IVec};
 
 use super::directory::remove_unfinished;
-use super::files::Place;
-use super::index::{Gathered, Run};
+use super::files::Location;
+use super::index::{IndexBuffer, Run};
 use crate::StoreError;
 
 /// Version of the layout above, and of the blocks of events. Up to 3, events were in the tree itself.
@@ -36,10 +36,10 @@ const SNAPSHOT_KEY: &[u8] = b"snapshot";
 const INDEXED_KEY: &[u8] = b"indexed";
 const DROPPED_KEY: &[u8] = b"dropped";
 
-/// Keys that are removed at once. Nobody reads the tree meanwhile.
+/// The batch size of removals. A batch blocks readers.
 const KEYS_AT_ONCE: usize = 1000;
 
-/// What is on disk, or on its way there.
+/// The index. Writes are durable only after a flush.
 #[derive(Debug)]
 pub(super) struct Tree {
     dir: PathBuf,
@@ -76,7 +76,7 @@ impl Tree {
                 .open()?;
             db.iter().try_for_each(|pair| pair.map(drop)).map(|()| db)
         };
-        // sled has assertions about what it reads.
+        // sled can panic on corrupt data.
         let db = match std::panic::catch_unwind(open) {
             Ok(Ok(db)) => db,
             Ok(Err(sled::Error::Io(error)))
@@ -94,7 +94,7 @@ impl Tree {
 
     fn check_format(&self) -> Result<(), StoreError> {
         let format = self.get(FORMAT_KEY)?;
-        // Where the tree was before it had no events in it any more.
+        // Layouts that stored events in the tree had it in `events/`.
         let is_older = self.dir.join("events").join("db").exists()
             || format.as_deref().is_some_and(|format| format < [FORMAT].as_slice());
         match format {
@@ -123,24 +123,27 @@ impl Tree {
         StoreError::Corrupt { path: self.dir.clone(), record: record.into(), reason }
     }
 
-    /// Notes where blocks are.
-    pub(super) fn put_places(
+    /// Records the locations of blocks.
+    pub(super) fn put_locations(
         &self,
-        places: impl Iterator<Item = (Revision, Place)>,
+        locations: impl Iterator<Item = (Revision, Location)>,
     ) -> Result<(), StoreError> {
         let mut batch = Batch::default();
-        for (first, place) in places {
+        for (first, location) in locations {
             let mut value = Vec::with_capacity(20);
-            value.put_u64(place.file.0);
-            value.put_u64(place.offset_bytes);
-            value.put_u32(place.length_bytes);
+            value.put_u64(location.file.0);
+            value.put_u64(location.offset_bytes);
+            value.put_u32(location.length_bytes);
             batch.insert(&block_key(first), value);
         }
         self.apply(batch)
     }
 
-    /// Forgets the blocks that begin with one of these revisions.
-    pub(super) fn remove_places(&self, first: RangeInclusive<Revision>) -> Result<(), StoreError> {
+    /// Removes the locations of the blocks that start in this range.
+    pub(super) fn remove_locations(
+        &self,
+        first: RangeInclusive<Revision>,
+    ) -> Result<(), StoreError> {
         let (mut batch, mut count) = (Batch::default(), 0_usize);
         for pair in self.db.range(block_key(*first.start())..=block_key(*first.end())) {
             let (key, _) = pair.map_err(|error| self.io("cannot read", &error))?;
@@ -153,37 +156,41 @@ impl Tree {
         self.apply(batch)
     }
 
-    /// The places of the blocks that have the events from `first` to `last`, in order.
-    pub(super) fn places(
+    /// The locations of the blocks with the events `first..=last`, in order.
+    pub(super) fn locations(
         &self,
         first: Revision,
         last: Revision,
-    ) -> impl Iterator<Item = Result<Place, StoreError>> {
+    ) -> impl Iterator<Item = Result<Location, StoreError>> {
         let wanted = block_key(first);
         let block_with_first = self.db.range(block_key(Revision(0))..=wanted).next_back();
         let later_blocks = self.db.range(after_key(&wanted)..=block_key(last).to_vec());
         block_with_first.into_iter().chain(later_blocks).map(|pair| {
             let (key, value) = pair.map_err(|error| self.io("cannot read", &error))?;
-            place(&value).ok_or_else(|| self.malformed(&key))
+            location(&value).ok_or_else(|| self.malformed(&key))
         })
     }
 
-    /// The place of the newest block.
-    pub(super) fn last_place(&self) -> Result<Option<Place>, StoreError> {
-        self.places(Revision(u64::MAX), Revision(u64::MAX)).next().transpose()
+    /// The location of the newest block.
+    pub(super) fn last_location(&self) -> Result<Option<Location>, StoreError> {
+        self.locations(Revision(u64::MAX), Revision(u64::MAX)).next().transpose()
     }
 
-    /// The revision that the runs reach.
+    /// The last revision that the subject index covers.
     pub(super) fn indexed(&self) -> Result<Revision, StoreError> {
         let Some(value) = self.get(INDEXED_KEY)? else { return Ok(Revision(0)) };
         let read = (&value[..]).try_get_u64().map(Revision);
         read.map_err(|_| self.malformed(INDEXED_KEY))
     }
 
-    /// Adds runs that reach up to `upto`. It is noted last that they do: after a crash before that, all of them are written
-    /// again, with the same keys.
-    pub(super) fn put_runs(&self, gathered: &Gathered, upto: Revision) -> Result<(), StoreError> {
-        // One by one and in order: a batch would shuffle them, and keep readers out.
+    /// Adds the runs up to `upto`. That watermark is written last: after a crash, all runs are
+    /// rewritten under the same keys.
+    pub(super) fn put_runs(
+        &self,
+        gathered: &IndexBuffer,
+        upto: Revision,
+    ) -> Result<(), StoreError> {
+        // Insert in key order. A batch would reorder the keys and block readers.
         for (subject, Run { first_sequence, revisions }) in gathered.runs() {
             let mut value = Vec::with_capacity(revisions.len() * size_of::<u64>());
             revisions.iter().for_each(|revision| value.put_u64(revision.0));
@@ -192,13 +199,13 @@ impl Tree {
         self.put(INDEXED_KEY, &upto.0.to_be_bytes())
     }
 
-    /// Forgets the runs that end with `upto` or before it.
+    /// Removes the runs that end at or before `upto`.
     pub(super) fn remove_runs(&self, upto: Revision) -> Result<(), StoreError> {
         for pair in self.db.scan_prefix(b"s") {
             let (key, value) = pair.map_err(|error| self.io("cannot read", &error))?;
             let last = value.last_chunk().map(|revision| u64::from_be_bytes(*revision));
             if key[..] != *SNAPSHOT_KEY && last.is_some_and(|last| last <= upto.0) {
-                // One that was written again meanwhile has later events, and stays.
+                // A run that was rewritten concurrently has later events, and must stay.
                 let removed = self.db.compare_and_swap(key, Some(value), None::<IVec>);
                 removed.map(drop).map_err(|error| self.io("cannot write", &error))?;
             }
@@ -236,18 +243,18 @@ impl Tree {
         self.get(SNAPSHOT_KEY)
     }
 
-    /// Has this record be that of the newest snapshot, durably with everything that was written before.
+    /// Stores the record of the latest snapshot, and syncs it with all earlier writes.
     pub(super) fn set_snapshot(&self, record: Vec<u8>) -> Result<(), StoreError> {
         self.put_durably(SNAPSHOT_KEY, record)
     }
 
-    /// The newest event that is kept no more; the default when all are kept.
+    /// The last event that retention has dropped; the default if there is none.
     pub(super) fn dropped(&self) -> Result<Tip, StoreError> {
         let Some(value) = self.get(DROPPED_KEY)? else { return Ok(Tip::default()) };
         serde_json::from_slice(&value).map_err(|_| self.malformed(DROPPED_KEY))
     }
 
-    /// Has this event be the newest that is kept no more, durably.
+    /// Durably stores the last event that retention has dropped.
     pub(super) fn set_dropped(&self, dropped: Tip) -> Result<(), StoreError> {
         let value = serde_json::to_vec(&dropped);
         self.put_durably(DROPPED_KEY, value.map_err(|error| self.io("cannot encode", &error))?)
@@ -284,8 +291,8 @@ pub(super) fn io(dir: &Path, action: &'static str, error: &dyn std::error::Error
     StoreError::Io { action, path: dir.to_owned(), reason: error.to_string() }
 }
 
-fn place(mut value: &[u8]) -> Option<Place> {
-    Some(Place {
+fn location(mut value: &[u8]) -> Option<Location> {
+    Some(Location {
         file: Revision(value.try_get_u64().ok()?),
         offset_bytes: value.try_get_u64().ok()?,
         length_bytes: value.try_get_u32().ok()?,
@@ -318,12 +325,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_runs_of_many_subjects_are_all_found() {
+    fn finds_runs_of_many_subjects() {
         let dir = tempfile::tempdir().unwrap();
         let tree = Tree::open(dir.path(), 1 << 20).unwrap();
         let subject = |n: u64| Subject::Node(NodeId::new(Uuid::from_u128(n.into())));
         let count = 2000;
-        let mut gathered = Gathered::default();
+        let mut gathered = IndexBuffer::default();
         (1..=count).for_each(|n| gathered.note(&subject(n), 1, Revision(n)));
         tree.put_runs(&gathered, Revision(count)).unwrap();
         assert_eq!(tree.indexed().unwrap(), Revision(count));

@@ -1,4 +1,4 @@
-//! A backup is whole or says what is not, and what is restored from it is the same history, told apart from the lost one.
+//! Backups detect their own damage. A restore keeps the events, under a new history id.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -38,7 +38,7 @@ async fn cluster_with_nodes(count: u128) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_holds_what_was_acknowledged_and_explains_itself() {
+async fn backup_has_acknowledged_writes_in_documented_format() {
     let cluster = cluster_with_nodes(40).await;
     let ledger = cluster.any();
     let file = cluster.dir.path().join("backup");
@@ -48,7 +48,7 @@ async fn a_backup_holds_what_was_acknowledged_and_explains_itself() {
     assert_eq!(Some(header.cluster_id), state.cluster_id());
     assert_eq!((header.member_id, header.members.len()), (MemberId(1), 1));
 
-    // As the module's documentation has it: lines that other tools can read.
+    // The documented line format is readable by other tools.
     let text = std::fs::read_to_string(&file).unwrap();
     let lines: Vec<_> = text.lines().collect();
     assert_eq!(lines.len() as u64, 1 + header.revision.0 + 2);
@@ -63,7 +63,7 @@ async fn a_backup_holds_what_was_acknowledged_and_explains_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_is_damaged_is_found_and_named() {
+async fn verify_detects_and_locates_damage() {
     let cluster = cluster_with_nodes(5).await;
     let file = cluster.dir.path().join("backup");
     let header = back_up(&cluster.any(), &file).await;
@@ -91,11 +91,11 @@ async fn whatever_is_damaged_is_found_and_named() {
             line if line == header.revision.0 + 1 => "the state (line".to_owned(),
             _ => "its digest".to_owned(),
         };
-        // What is still well-formed shows by the digest of the whole; an event shows by its own hash.
+        // The file's digest catches well-formed damage; an event's own hash catches it earlier.
         let by_digest = error.contains("its SHA-256 is") && !place.contains("event");
         assert!(error.contains(&place) || by_digest, "line {}: {error}", number + 1);
     }
-    // Cut off anywhere.
+    // Truncation at various offsets.
     for length in [0, 40, line_starts[3], line_starts[3] + 9, whole.len() - 90, whole.len() - 1] {
         let error = refused(&whole[..length]);
         assert!(error.contains("it ends before"), "{length}: {error}");
@@ -112,7 +112,7 @@ async fn whatever_is_damaged_is_found_and_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_cluster_has_the_same_history_and_says_that_it_was_restored() {
+async fn restore_keeps_history_and_records_itself() {
     let mut cluster = Cluster::start(3, |_| ()).await;
     cluster.any().propose(vec![register_conductor()]).await.unwrap();
     cluster.any().propose((0..30).map(create_node).collect()).await.unwrap();
@@ -133,7 +133,7 @@ async fn a_restored_cluster_has_the_same_history_and_says_that_it_was_restored()
     assert_eq!((&restored.backup, restored.revision), (&header, header.revision.next()));
     cluster.restart(2).await;
     let ledger = cluster.ledger(2);
-    // What was outcome before is outcome still.
+    // A retried command still returns its original outcome.
     let again = until("a leader", || ledger.propose(vec![repeated.clone()])).await;
     assert_eq!(again.revision, restored.revision);
     let state = ledger.linearizable_state().await.unwrap();
@@ -148,7 +148,7 @@ async fn a_restored_cluster_has_the_same_history_and_says_that_it_was_restored()
     assert_eq!((last.event.name(), last.actor.as_str()), ("cluster.restored", "tester"));
     assert_eq!(verify_chain(&ledger), state.tip());
 
-    // The others join with empty directories, and a second backup goes on from the first.
+    // The others join with empty directories, and a second backup extends the first.
     for id in [1, 3] {
         cluster.restart(id).await;
         let add = Change::AddLearner { id: MemberId(id), address: cluster.address(id) };
@@ -165,8 +165,8 @@ async fn a_restored_cluster_has_the_same_history_and_says_that_it_was_restored()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_history_without_its_oldest_events_is_backed_up_restored_and_given_to_new_members() {
-    // Whatever is written makes a file of its own; and for a snapshot, everything is written.
+async fn backs_up_restores_and_replicates_truncated_history() {
+    // Each write starts a new file, and a snapshot flushes all events.
     let mut cluster = Cluster::start(1, |config| config.event_file_bytes = 1).await;
     let ledger = cluster.any();
     ledger.propose(vec![register_conductor()]).await.unwrap();
@@ -214,14 +214,14 @@ async fn a_history_without_its_oldest_events_is_backed_up_restored_and_given_to_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_of_before_the_disaster_is_not_taken_for_one_of_after_it() {
+async fn restore_isolates_old_members() {
     let mut cluster = Cluster::start(3, |_| {}).await;
     cluster.any().propose(vec![register_conductor(), create_node(1)]).await.unwrap();
     let file = cluster.dir.path().join("backup");
     back_up(&cluster.any(), &file).await;
     cluster.any().propose(vec![create_node(2)]).await.unwrap();
-    // One that lags has not learnt yet which history it belongs to, and would be told by the restored one that it is none
-    // of its members.
+    // A lagging member has no history id yet, and would accept the restored member's report that it
+    // was removed.
     for id in 1..=3 {
         until("a member to know its history", || async { cluster.history(id).ok_or("none") }).await;
     }
@@ -234,8 +234,8 @@ async fn a_member_of_before_the_disaster_is_not_taken_for_one_of_after_it() {
     let restored = cluster.ledger(1);
     until("a leader", || restored.propose(vec![create_node(3)])).await;
 
-    // Two of the three of before come back with their data: by themselves they are a majority, with the restored one's
-    // address among theirs.
+    // Two of the three old members return with their data. They form a quorum, and their membership
+    // includes the restored member's address.
     cluster.restart(2).await;
     cluster.restart(3).await;
     let (old, other) = (cluster.ledger(2), cluster.ledger(3));
@@ -252,7 +252,7 @@ async fn a_member_of_before_the_disaster_is_not_taken_for_one_of_after_it() {
     assert_eq!((nodes(&restored), nodes(&old)), (vec![1, 3], vec![1, 2, 4]));
     assert_eq!(restored.status().term, term, "the old members had a say");
 
-    // Even when it is added, it does not take the new history onto its old one.
+    // Even after it is added, an old member rejects entries of the new history.
     let add = Change::AddLearner { id: MemberId(2), address: cluster.address(2) };
     restored.change(&add).await.unwrap();
     let promoted = restored.change(&Change::Promote { id: MemberId(2) }).await.unwrap_err();
@@ -261,7 +261,7 @@ async fn a_member_of_before_the_disaster_is_not_taken_for_one_of_after_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_restored_over_something() {
+async fn restore_rejects_nonempty_directory() {
     let cluster = cluster_with_nodes(1).await;
     let file = cluster.dir.path().join("backup");
     back_up(&cluster.any(), &file).await;
@@ -274,8 +274,8 @@ async fn nothing_is_restored_over_something() {
     let error = restore(&absent, &cluster.dir.path().join("new"), 1, "h:1").unwrap_err();
     assert!(error.to_string().contains("it cannot be read"), "{error}");
 
-    // An empty directory is as good as none, and so is that of a new file system, which cannot be replaced. What a cut
-    // restoration left is no hindrance, but no member starts with it.
+    // An empty directory is accepted, as is a new mount point, which cannot be replaced. An
+    // interrupted restore does not prevent another, but does prevent a member from starting.
     let empty = cluster.dir.path().join("empty");
     let cut = empty.join(".restoring");
     std::fs::create_dir_all(cut.join("index")).unwrap();
@@ -295,7 +295,7 @@ async fn nothing_is_restored_over_something() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_is_taken_when_it_is_asked_for() {
+async fn takes_snapshot_on_request() {
     let cluster = cluster_with_nodes(3).await;
     let ledger = cluster.any();
     let first = ledger.snapshot().await.unwrap();

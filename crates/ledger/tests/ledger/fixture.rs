@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::server::TcpIncoming;
 use uuid::Uuid;
 
-/// Nothing in these tests takes longer.
+/// The timeout of every wait in these tests.
 pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 
 /// A command with a fresh id.
@@ -59,7 +59,7 @@ pub(crate) fn describe_node(n: u128, description: &str) -> Command {
     })
 }
 
-/// The newest event of a member's history, of which nothing that it keeps is missing, doubled or altered.
+/// Verifies the hash chain of a member's retained events, and returns its tip.
 pub(crate) fn verify_chain(ledger: &Ledger) -> Tip {
     let mut verifier = ChainVerifier::after(ledger.dropped());
     loop {
@@ -100,12 +100,12 @@ impl Member {
         Ok(Self { ledger, serving, stop })
     }
 
-    /// Has it hear nothing more from the others, who still hear it.
+    /// Drops incoming traffic only: an asymmetric partition.
     pub(crate) fn deafen(&self) {
         self.serving.abort();
     }
 
-    /// Cuts every connection and stops taking part, all at once.
+    /// Closes every connection, and stops the ledger abruptly.
     pub(crate) async fn crash(self) {
         self.serving.abort();
         let _ = self.serving.await;
@@ -140,7 +140,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts a member that is new; it is to be added.
+    /// Starts a new member without adding it to the cluster.
     pub(crate) async fn join(&mut self, id: u64) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         self.addresses.insert(MemberId(id), listener.local_addr().unwrap().to_string());
@@ -158,12 +158,12 @@ impl Cluster {
         self.addresses.insert(MemberId(to), address);
     }
 
-    /// Loses a crashed member's disk.
+    /// Deletes a crashed member's data.
     pub(crate) fn wipe(&self, id: u64) {
         std::fs::remove_dir_all(self.dir.path().join(id.to_string())).unwrap();
     }
 
-    /// The history that a member has written down to belong to.
+    /// The history id in a member's file.
     pub(crate) fn history(&self, id: u64) -> Option<String> {
         let file = self.dir.path().join(id.to_string()).join("member");
         let identity: serde_json::Value =
@@ -182,7 +182,6 @@ impl Cluster {
         self.members[&id].ledger.clone()
     }
 
-    /// Any member that is up.
     pub(crate) fn any(&self) -> Ledger {
         self.members.values().next().unwrap().ledger.clone()
     }
@@ -211,7 +210,7 @@ impl Cluster {
         until("the store to be free", is_free).await;
     }
 
-    /// The member that leads, when all that are up agree.
+    /// Waits until all running members agree on a leader, and returns it.
     pub(crate) async fn leader(&self) -> u64 {
         until("a leader", || async {
             let leaders: BTreeSet<_> =

@@ -12,10 +12,10 @@ use bessemer_ledger::{Config, Ledger, MemberId};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-/// Kills. Each process writes on where the one before was killed.
+/// The number of kills. Each process continues on its predecessor's data.
 const ROUNDS: u128 = 12;
 
-/// Proposals under way at the moment of each kill.
+/// The proposals in flight at each kill.
 const WRITERS: u128 = 8;
 
 /// Acknowledgements before a kill: several snapshots and purges fit in.
@@ -77,7 +77,7 @@ async fn nothing_acknowledged_is_lost() {
             // The test harness prints lines too.
             let Some((_, number)) = line.rsplit_once("acknowledged ") else { continue };
             acknowledged.insert(number.parse::<u128>().unwrap());
-            // Not the same moment in each round.
+            // Vary the moment between rounds.
             if acknowledged.len() == before + ACKNOWLEDGED + 7 * round as usize {
                 child.start_kill().unwrap();
             }

@@ -1,4 +1,4 @@
-//! Who takes part changes while the cluster works, and a member that forgot its promises is not let in.
+//! Membership changes under load, and the refusal of voters that lost their data.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,7 +34,7 @@ fn group(ledger: &Ledger) -> Vec<(u64, bool)> {
     ledger.status().members.iter().map(|member| (member.id.0, member.voter)).collect()
 }
 
-/// Creates nodes one after the other, at one member after the other, until told to stop. None may fail.
+/// Creates nodes sequentially, round-robin over the members, until stopped. No write may fail.
 struct Load {
     stop: Arc<AtomicBool>,
     writing: JoinHandle<u128>,
@@ -58,14 +58,14 @@ impl Load {
         Self { stop, writing }
     }
 
-    /// How many were created.
+    /// Returns the number of created nodes.
     async fn stop(self) -> u128 {
         self.stop.store(true, Ordering::Relaxed);
         tokio::time::timeout(LIMIT, self.writing).await.unwrap().unwrap()
     }
 }
 
-/// Waits until a ledger knows its group to be this one.
+/// Waits until a ledger reports the expected membership.
 async fn until_group(ledger: &Ledger, expected: &[(u64, bool)]) {
     until("the group", || async {
         let group = group(ledger);
@@ -79,7 +79,7 @@ async fn failure_of(ledger: &Ledger) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_is_added_and_promoted_under_load_and_holds_all_of_history() {
+async fn adds_and_promotes_member_under_load() {
     let mut cluster = Cluster::start(3, |config| {
         config.snapshot_every_entries = 50;
         config.keep_entries = 0;
@@ -110,19 +110,19 @@ async fn a_member_is_added_and_promoted_under_load_and_holds_all_of_history() {
         new.events_after(Revision(0), usize::MAX).unwrap(),
         ledger.events_after(Revision(0), usize::MAX).unwrap()
     );
-    // It is a member like the others: with it, two others are a majority of four... and it can lead.
+    // The new member is a full voter, and can lead.
     new.change(&transfer(4)).await.unwrap();
     assert_eq!(cluster.leader().await, 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lead_is_handed_over_under_load_and_nothing_fails() {
+async fn transfers_leadership_under_load() {
     let cluster = Cluster::start(3, |_| ()).await;
     cluster.any().propose(vec![register_conductor()]).await.unwrap();
     let load = Load::start((1..=3).map(|id| cluster.ledger(id)).collect(), 0);
     for round in 0..6 {
         let to = cluster.leader().await % 3 + 1;
-        // Asked of each member in turn.
+        // Send the request to each member in turn.
         let asked = cluster.ledger(round % 3 + 1);
         assert!(asked.change(&transfer(to)).await.unwrap().changed, "round {round}");
         assert_eq!(cluster.leader().await, to, "round {round}");
@@ -133,7 +133,7 @@ async fn the_lead_is_handed_over_under_load_and_nothing_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_removed_hands_over_and_ends() {
+async fn removed_leader_transfers_leadership_and_stops() {
     let mut cluster = Cluster::start(3, |_| ()).await;
     cluster.any().propose(vec![register_conductor()]).await.unwrap();
     let leader = cluster.leader().await;
@@ -151,7 +151,7 @@ async fn a_leader_that_is_removed_hands_over_and_ends() {
     assert!(!ledger.change(&remove(leader)).await.unwrap().changed);
     assert!(load.stop().await > 0);
 
-    // Started again on its data, it is told again, and disturbs nobody.
+    // After a restart on its old data, it detects the removal again without disrupting the cluster.
     cluster.restart(leader).await;
     let reason = failure_of(&cluster.ledger(leader)).await;
     assert!(reason.contains("was removed"), "{reason}");
@@ -161,7 +161,7 @@ async fn a_leader_that_is_removed_hands_over_and_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_does_not_hear_of_its_removal_finds_out() {
+async fn detects_removal_without_notice() {
     let cluster = Cluster::start(3, |_| ()).await;
     cluster.any().propose(vec![register_conductor()]).await.unwrap();
     let leader = cluster.leader().await;
@@ -173,14 +173,14 @@ async fn a_member_that_does_not_hear_of_its_removal_finds_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_member_is_replaced_by_one_with_a_new_id_at_its_address() {
+async fn replaces_dead_member_at_same_address() {
     let mut cluster = Cluster::start(3, |_| ()).await;
     cluster.any().propose(vec![register_conductor(), create_node(1)]).await.unwrap();
     let dead = cluster.leader().await % 3 + 1;
     cluster.crash(dead).await;
     let ledger = cluster.any();
     cluster.take_address(dead, 4);
-    // The leader still sends what is meant for the dead one; its successor must not take it.
+    // The successor must reject messages that the leader still sends to the dead member.
     cluster.restart(4).await;
     ledger.propose(vec![create_node(2)]).await.unwrap();
     let successor = cluster.ledger(4);
@@ -200,7 +200,7 @@ async fn a_dead_member_is_replaced_by_one_with_a_new_id_at_its_address() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_would_cost_the_majority_is_refused_and_says_who_is_up() {
+async fn rejects_change_that_would_lose_quorum() {
     let mut cluster = Cluster::start(3, |_| ()).await;
     cluster.any().propose(vec![register_conductor()]).await.unwrap();
     let leader = cluster.leader().await;
@@ -216,7 +216,7 @@ async fn what_would_cost_the_majority_is_refused_and_says_who_is_up() {
     let error = ledger.change(&transfer(dead)).await.unwrap_err();
     assert!(matches!(error, ChangeError::Behind { up: false, .. }), "{error}");
 
-    // A learner that is nowhere is added, and cannot vote.
+    // An unreachable learner can be added, but not promoted.
     let nowhere = Change::AddLearner { id: MemberId(9), address: "127.0.0.1:1".to_owned() };
     ledger.change(&nowhere).await.unwrap();
     let error = ledger.change(&promote(9)).await.unwrap_err().to_string();
@@ -225,7 +225,7 @@ async fn what_would_cost_the_majority_is_refused_and_says_who_is_up() {
     let error = ledger.change(&transfer(9)).await.unwrap_err();
     assert_eq!(error, ChangeError::Learner { id: MemberId(9) });
     ledger.change(&remove(9)).await.unwrap();
-    // The dead one itself can go.
+    // The dead member itself can be removed.
     ledger.change(&remove(dead)).await.unwrap();
     assert_eq!(group(&ledger).len(), 2);
     ledger.change(&remove(alive)).await.unwrap();
@@ -234,12 +234,12 @@ async fn what_would_cost_the_majority_is_refused_and_says_who_is_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_majority_a_change_says_what_is_missing() {
+async fn change_without_quorum_reports_cause() {
     let mut cluster = Cluster::start(3, |_| ()).await;
     cluster.any().propose(vec![register_conductor()]).await.unwrap();
     cluster.crash(2).await;
     cluster.crash(3).await;
-    // A leader that has just lost the others says whom it misses; any other member, what it waits for.
+    // A leader that has just lost its quorum names the missing voters; any other member times out.
     match cluster.ledger(1).change(&remove(2)).await.unwrap_err() {
         ChangeError::Quorum { down, .. } => assert_eq!(down, [MemberId(3)]),
         error @ ChangeError::TimedOut { .. } => {
@@ -250,7 +250,7 @@ async fn without_a_majority_a_change_says_what_is_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_reads_without_asking_only_while_it_is_alone() {
+async fn reads_locally_only_as_sole_member() {
     let mut cluster =
         Cluster::start(1, |config| config.read_timeout = Duration::from_secs(1)).await;
     let ledger = cluster.ledger(1);
@@ -265,10 +265,10 @@ async fn a_member_reads_without_asking_only_while_it_is_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_voter_that_lost_its_disk_is_not_let_in_and_forms_nothing() {
+async fn wiped_voter_neither_joins_nor_bootstraps() {
     let mut cluster = Cluster::start(3, |_| ()).await;
     cluster.any().propose(vec![register_conductor(), create_node(1)]).await.unwrap();
-    // The one that would form a cluster.
+    // Member 1 is the one that would bootstrap a cluster.
     cluster.crash(1).await;
     cluster.wipe(1);
     cluster.restart(1).await;
@@ -307,7 +307,7 @@ async fn late_removal_notice_does_not_stop_the_replacement() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_learner_that_lost_its_disk_gets_everything_again() {
+async fn wiped_learner_catches_up() {
     let mut cluster = Cluster::start(1, |_| ()).await;
     let ledger = cluster.ledger(1);
     ledger.propose(vec![register_conductor(), create_node(1)]).await.unwrap();
@@ -323,7 +323,7 @@ async fn a_learner_that_lost_its_disk_gets_everything_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_is_not_formed_before_all_its_first_members_are_there() {
+async fn bootstrap_waits_for_all_initial_members() {
     let mut cluster = Cluster::start(3, |config| {
         config.propose_timeout = Duration::from_millis(500);
     })
@@ -349,7 +349,7 @@ async fn a_cluster_is_not_formed_before_all_its_first_members_are_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_leader_tells_any_member_who_is_up_and_how_far() {
+async fn lists_liveness_and_lag_on_any_member() {
     let mut cluster = Cluster::start(3, |_| ()).await;
     cluster.any().propose(vec![register_conductor()]).await.unwrap();
     let leader = cluster.leader().await;

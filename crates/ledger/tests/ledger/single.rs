@@ -1,4 +1,4 @@
-//! A cluster of one: what is acknowledged is there after a restart, as it was.
+//! A one-member cluster: acknowledged writes survive a restart unchanged.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,7 +13,7 @@ use futures::{StreamExt, TryStreamExt};
 use serde_json::Value;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_keeps_state_revisions_and_hashes() {
+async fn restart_keeps_state_revisions_and_hashes() {
     let mut cluster = Cluster::start(1, |_| ()).await;
     let ledger = cluster.ledger(1);
     ledger.propose(vec![register_conductor()]).await.unwrap();
@@ -35,7 +35,7 @@ async fn a_restart_keeps_state_revisions_and_hashes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_from_a_snapshot_keeps_all_of_history() {
+async fn restart_from_snapshot_keeps_history() {
     let mut cluster = Cluster::start(1, |config| {
         config.snapshot_every_entries = 20;
         config.keep_entries = 0;
@@ -66,7 +66,7 @@ async fn a_restart_from_a_snapshot_keeps_all_of_history() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_command_has_its_first_outcome_after_a_restart() {
+async fn retry_after_restart_returns_first_outcome() {
     let mut cluster = Cluster::start(1, |_| ()).await;
     let (conductor, create) = (register_conductor(), create_node(1));
     let first = cluster.any().propose(vec![conductor, create.clone()]).await.unwrap();
@@ -82,7 +82,7 @@ async fn a_repeated_command_has_its_first_outcome_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rejected_command_changes_nothing() {
+async fn rejected_command_changes_nothing() {
     let cluster = Cluster::start(1, |_| ()).await;
     let ledger = cluster.any();
     ledger.propose(vec![register_conductor()]).await.unwrap();
@@ -113,7 +113,7 @@ async fn concurrent_proposals_each_get_their_own_outcomes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_replays_then_follows() {
+async fn watch_replays_then_follows() {
     let cluster = Cluster::start(1, |_| ()).await;
     let ledger = cluster.any();
     ledger.propose(vec![register_conductor()]).await.unwrap();
@@ -140,7 +140,7 @@ async fn a_watch_replays_then_follows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn too_large_a_proposal_is_refused_with_its_bounds() {
+async fn rejects_oversized_proposal() {
     let cluster = Cluster::start(1, |_| ()).await;
     let refused = cluster.any().propose((0..3000).map(create_node).collect()).await.unwrap_err();
     assert!(refused.to_string().contains("3000 commands"), "{refused}");
@@ -148,7 +148,7 @@ async fn too_large_a_proposal_is_refused_with_its_bounds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_could_not_be_read_again_is_refused() {
+async fn rejects_deeply_nested_command() {
     let cluster = Cluster::start(1, |_| ()).await;
     let ledger = cluster.any();
     let nested = |levels: usize| {
@@ -166,7 +166,7 @@ async fn what_could_not_be_read_again_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_full_disk_left_unfinished_is_removed_first() {
+async fn open_removes_incomplete_files() {
     let mut cluster = Cluster::start(1, |_| ()).await;
     cluster.any().propose(vec![register_conductor(), create_node(1)]).await.unwrap();
     let dir = cluster.config(1).data_dir;
@@ -181,7 +181,7 @@ async fn what_a_full_disk_left_unfinished_is_removed_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_log_is_named_and_not_served() {
+async fn open_rejects_damaged_log() {
     let mut cluster = Cluster::start(1, |_| ()).await;
     cluster.any().propose(vec![register_conductor()]).await.unwrap();
     cluster.any().propose((0..200).map(create_node).collect()).await.unwrap();
@@ -204,7 +204,7 @@ async fn a_damaged_log_is_named_and_not_served() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_snapshot_is_named_and_not_served() {
+async fn open_rejects_damaged_snapshot() {
     let mut cluster = Cluster::start(1, |config| config.snapshot_every_entries = 5).await;
     let ledger = cluster.any();
     ledger.propose(vec![register_conductor()]).await.unwrap();
@@ -230,13 +230,13 @@ async fn a_damaged_snapshot_is_named_and_not_served() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_contradicts_the_stored_events_stops_the_member() {
+async fn stops_if_log_contradicts_stored_events() {
     let mut cluster = Cluster::start(1, |_| ()).await;
     cluster.any().propose(vec![register_conductor()]).await.unwrap();
     cluster.any().propose(vec![create_node(1)]).await.unwrap();
     let config = cluster.config(1);
     cluster.crash(1).await;
-    // Still an event that can be read, but not the one that the log gives.
+    // The event stays well-formed, but differs from the one that log replay produces.
     alter_last_block(&config.data_dir.join("events").join(format!("{:016x}", 1)), |plain| {
         let created = plain.windows(12).rposition(|bytes| bytes == b"node.created").unwrap();
         let actor = b"\"actor\":\"test";
@@ -247,7 +247,7 @@ async fn a_log_that_contradicts_the_stored_events_stops_the_member() {
     assert!(error.to_string().contains("corrupt at event 3"), "{error}");
 }
 
-/// Changes what the last block of a file of events holds, and keeps the block whole.
+/// Alters the content of an event file's last block, and keeps its checksums valid.
 fn alter_last_block(file: &Path, alter: impl FnOnce(&mut Vec<u8>)) {
     // A block: length, first revision, count, check; format, length when plain, compressed.
     const HEADER_BYTES: usize = 20;
@@ -272,7 +272,7 @@ fn alter_last_block(file: &Path, alter: impl FnOnce(&mut Vec<u8>)) {
     std::fs::write(file, [&bytes[..at], &block].concat()).unwrap();
 }
 
-/// The hash of a block's last event, which its first hash and the records after the first give.
+/// Computes the hash of a block's last event from its first hash and the later records.
 fn last_hash(plain: &[u8]) -> EventHash {
     let mut hash = EventHash(plain[..32].try_into().unwrap());
     let (mut rest, mut is_first) = (&plain[64..], true);
@@ -287,7 +287,7 @@ fn last_hash(plain: &[u8]) -> EventHash {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_torn_end_of_the_events_is_given_again_by_the_log() {
+async fn replay_repairs_torn_event_file() {
     let mut cluster = Cluster::start(1, |_| ()).await;
     cluster.any().propose(vec![register_conductor()]).await.unwrap();
     for n in 0..50 {
@@ -310,7 +310,7 @@ async fn a_torn_end_of_the_events_is_given_again_by_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_event_comes_back_whole_and_stays_in_the_synced_file() {
+async fn stores_large_event_in_synced_file() {
     let mut cluster = Cluster::start(1, |_| ()).await;
     cluster.any().propose(vec![register_conductor(), create_node(1)]).await.unwrap();
     let large = "x".repeat(1 << 20);

@@ -1,4 +1,4 @@
-//! A cluster of three: what one member acknowledged, all know; losing one stops nobody.
+//! A three-member cluster: acknowledged writes reach all members, and one failure is tolerated.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ async fn every_member_takes_commands_and_all_agree() {
     assert_eq!(events[0], events[2]);
 }
 
-/// Waits until the cluster uses all that this version knows.
+/// Waits until the cluster reaches this version's feature level.
 async fn upgraded(ledger: &Ledger) {
     let level = || async {
         (ledger.state().feature_level() == FeatureLevel::SUPPORTED).then_some(()).ok_or("lower")
@@ -43,7 +43,7 @@ async fn upgraded(ledger: &Ledger) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_entry_that_is_compressed_is_read_by_followers_and_after_a_restart() {
+async fn replicates_and_replays_compressed_entry() {
     let mut cluster = Cluster::start(3, |_| ()).await;
     upgraded(&cluster.any()).await;
     let commands = std::iter::once(register_conductor()).chain((0..300).map(create_node));
@@ -60,14 +60,15 @@ async fn an_entry_that_is_compressed_is_read_by_followers_and_after_a_restart() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_lost_leader_may_have_done_long_ago_is_not_done_again() {
+async fn rejects_expired_retry_after_failover() {
     let mut cluster = Cluster::start(3, |_| ()).await;
     let ledger = cluster.any();
     upgraded(&ledger).await;
     let at = ledger.state().now() + RETENTION * 2;
     ledger.propose(vec![Command { at, ..register_conductor() }]).await.unwrap();
     drop(ledger);
-    // A member that knows the next leader already sends nothing twice; then another one is lost.
+    // A member that already knows the new leader does not retry. In that case, crash another
+    // leader.
     for n in 0..10 {
         let leader = cluster.leader().await;
         cluster.crash(leader).await;
@@ -81,7 +82,7 @@ async fn what_a_lost_leader_may_have_done_long_ago_is_not_done_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_leader_is_replaced_and_nothing_is_lost() {
+async fn failover_keeps_acknowledged_writes() {
     let mut cluster = Cluster::start(3, |_| ()).await;
     cluster.any().propose(vec![register_conductor()]).await.unwrap();
     let leader = cluster.leader().await;
@@ -104,7 +105,7 @@ async fn a_lost_leader_is_replaced_and_nothing_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_linearizable_read_sees_what_was_acknowledged_anywhere() {
+async fn linearizable_read_sees_all_acknowledged_writes() {
     let cluster = Cluster::start(3, |_| ()).await;
     cluster.any().propose(vec![register_conductor(), create_node(1)]).await.unwrap();
     for n in 0..30 {
@@ -119,7 +120,7 @@ async fn a_linearizable_read_sees_what_was_acknowledged_anywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_was_away_gets_all_of_history_by_snapshot() {
+async fn snapshot_transfers_history_to_lagging_member() {
     let mut cluster = Cluster::start(3, |config| {
         config.snapshot_every_entries = 30;
         config.keep_entries = 0;
@@ -149,13 +150,13 @@ async fn a_member_that_was_away_gets_all_of_history_by_snapshot() {
     );
     assert_eq!(returned.subject_events_after(&Subject::Node(node_id(7)), 0, 10).unwrap().len(), 1);
     assert_eq!(verify_chain(&returned), ledger.state().tip());
-    // It can take part in everything again.
+    // The member serves reads and writes again.
     returned.propose(vec![describe_node(7, "back")]).await.unwrap();
     assert_eq!(returned.subject_events_after(&Subject::Node(node_id(7)), 0, 10).unwrap().len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_has_no_gap_across_a_change_of_leader() {
+async fn watch_has_no_gap_across_failover() {
     let mut cluster = Cluster::start(3, |_| ()).await;
     cluster.any().propose(vec![register_conductor()]).await.unwrap();
     cluster.any().propose((0..20).map(create_node).collect()).await.unwrap();
@@ -210,7 +211,7 @@ async fn leadership_moves_with_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_left_alone_names_no_leader() {
+async fn isolated_member_reports_no_leader() {
     for leads in [true, false] {
         let mut cluster = Cluster::start(3, |_| ()).await;
         cluster.any().propose(vec![register_conductor()]).await.unwrap();
@@ -226,7 +227,7 @@ async fn who_is_left_alone_names_no_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_majority_nothing_is_accepted_and_the_caller_is_told() {
+async fn rejects_requests_without_quorum() {
     let mut cluster = Cluster::start(3, |config| {
         config.propose_timeout = Duration::from_secs(1);
         config.read_timeout = Duration::from_secs(1);
@@ -247,7 +248,7 @@ async fn without_a_majority_nothing_is_accepted_and_the_caller_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_is_as_fresh_as_the_last_read_that_a_leader_confirmed() {
+async fn freshness_follows_last_confirmed_read() {
     let mut cluster =
         Cluster::start(3, |config| config.read_timeout = Duration::from_secs(1)).await;
     let ledger = cluster.ledger(1);
