@@ -1,6 +1,6 @@
-//! Programs that do not outlive their run: a process group of its own, heard line by line, gone when the run is over,
-//! however it ends. Used by the agent for its plug-ins, and by the conductor for playbooks and health
-//! commands.
+//! Supervised child processes. Each runs in its own process group, has its output read by line, and
+//! is killed with its descendants when the run ends. The agent uses them for plug-ins, and the
+//! conductor for playbooks and health commands.
 //!
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
 //! release; programs should use `bessemer-client` and `bessemer-proto`.
@@ -16,26 +16,26 @@ use tokio::process::{Child, Command};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-/// How long a program that is told to stop may take to leave things in order.
+/// The grace period between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Longest line that is read; what is beyond it is dropped.
+/// Longer lines of output are truncated.
 const LINE_BYTES_MAX: usize = 64 * 1024;
 
-/// Lines of standard error that are kept for the failure.
+/// The number of lines of standard error that an error message quotes.
 const LINES_KEPT: usize = 10;
 
-/// Longest of these.
+/// The length limit of each quoted line.
 const KEPT_CHARACTERS_MAX: usize = 400;
 
-/// By this in its environment a process is known to be of a run, also when it has left the group.
+/// The environment variable that identifies a run's processes, even if they leave the group.
 const MARK: &str = "BESSEMER_RUN";
 
-/// How often whoever started a watched program says that it lives.
-const BEAT: Duration = Duration::from_millis(500);
+/// The interval of the parent's heartbeats to the watchdog.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Runs the program behind it, and kills all that is of the run when nothing has come on standard input for three seconds: when
-/// whoever started it is gone, or stands still.
+/// A watchdog that runs its arguments as a command. It kills the run's processes if standard input
+/// closes or is silent for three seconds, which means that the parent has died or stalled.
 const WATCH: &str = r#"
 exec 3<&0
 "$@" 3<&- </dev/null &
@@ -66,7 +66,7 @@ kill "$watch"
 exit "$status"
 "#;
 
-/// A program that runs.
+/// A running child process.
 #[derive(Debug)]
 pub struct Process {
     child: Child,
@@ -82,7 +82,7 @@ pub fn masked(line: &[u8], secrets: &[String]) -> String {
     secrets.iter().fold(line, |line, secret| line.replace(secret, "******"))
 }
 
-/// A process group, and those that have left it, that do not outlive this.
+/// On drop, kills a process group and the descendants that have left it.
 #[derive(Debug)]
 struct Group {
     id: Option<Pid>,
@@ -92,12 +92,12 @@ struct Group {
 impl Group {
     fn signal(&self, signal: Signal) {
         if let Some(group) = self.id {
-            // One that is gone is as good.
+            // The group may have exited already.
             kill_process_group(group, signal).ok();
         }
     }
 
-    /// Kills the group, and those of its processes that have made groups of their own: Ansible's workers do.
+    /// Kills the group, and descendants that have their own groups, such as Ansible's workers.
     fn kill(&self) {
         self.signal(Signal::KILL);
         // A process can fork between a scan and its death.
@@ -126,14 +126,13 @@ impl Drop for Group {
     }
 }
 
-/// Why a run was cut off.
+/// The reason that a run was interrupted.
 #[derive(Debug)]
 pub enum Cut {
-    /// Nobody wants it any more.
+    /// The caller cancelled it.
     Stopped,
-    /// It took too long.
     TimedOut,
-    /// It cannot be waited for.
+    /// Waiting for the process failed.
     Io(io::Error),
 }
 
@@ -142,7 +141,7 @@ pub enum Cut {
 pub struct LastWords(VecDeque<String>);
 
 impl LastWords {
-    fn hear(&mut self, line: &[u8]) {
+    fn push(&mut self, line: &[u8]) {
         let line = String::from_utf8_lossy(line);
         let line = line.trim_end();
         if line.is_empty() {
@@ -154,13 +153,13 @@ impl LastWords {
         self.0.push_back(line.chars().take(KEPT_CHARACTERS_MAX).collect());
     }
 
-    /// The very last one, if anything was said.
+    /// The last line, if there is one.
     #[must_use]
     pub fn last(&self) -> Option<&str> {
         self.0.back().map(String::as_str)
     }
 
-    /// As the end of an error; nothing when nothing was said.
+    /// The lines as a suffix for an error message; empty if there are none.
     #[must_use]
     pub fn as_reason(&self) -> String {
         if self.0.is_empty() {
@@ -180,11 +179,11 @@ impl Process {
         Self::start(command, false)
     }
 
-    /// Starts a program that is killed, with all that it started, also when this process is, or stands still for three
-    /// seconds. It reads nothing.
+    /// Starts a program under a watchdog, which kills it and its descendants if this process dies
+    /// or stalls for three seconds. Its standard input is empty.
     ///
     /// # Errors
-    /// When there is no `/bin/sh`. A program that cannot be started ends with status 127.
+    /// If there is no `/bin/sh`. A program that cannot be started exits with status 127.
     pub fn spawn_watched(command: Command) -> io::Result<Self> {
         let program = command.as_std();
         let mut watch = Command::new("/bin/sh");
@@ -229,17 +228,17 @@ impl Process {
         self.child.id()
     }
 
-    /// Gives it `input`, hears every line that it prints, and waits for its end. Whatever it leaves running is killed; so is
-    /// the program when this is dropped half way.
+    /// Writes `input`, passes each line of output to `on_line`, and waits for the exit. Remaining
+    /// descendants are killed. Dropping the future kills the program too.
     ///
     /// # Errors
-    /// [`Cut`] when it did not end by itself.
+    /// [`Cut`] if the program did not exit by itself.
     pub async fn finish(
         mut self,
         input: Vec<u8>,
         limit: Duration,
         stop: &CancellationToken,
-        mut hear: impl FnMut(&[u8]),
+        mut on_line: impl FnMut(&[u8]),
     ) -> Result<(ExitStatus, LastWords), Cut> {
         let secrets = std::mem::take(&mut self.secrets);
         let group = &self.group;
@@ -251,27 +250,27 @@ impl Process {
             let write = async {
                 let Some(mut stdin) = stdin else { return };
                 if !is_watched {
-                    // A program need not read what it is told.
+                    // The program may exit without reading its input.
                     stdin.write_all(&input).await.ok();
                     return;
                 }
-                // Whoever watches is gone when the run is over.
+                // The write fails once the watchdog has exited.
                 while stdin.write_all(b"\n").await.is_ok() {
-                    tokio::time::sleep(BEAT).await;
+                    tokio::time::sleep(HEARTBEAT_INTERVAL).await;
                 }
             };
-            let print = for_each_line(stdout, &mut hear);
-            let complain = for_each_line(stderr, |line| {
+            let print = for_each_line(stdout, &mut on_line);
+            let read_stderr = for_each_line(stderr, |line| {
                 let line = masked(line, &secrets);
                 tracing::info!(%line, "program says");
-                last_words.hear(line.as_bytes());
+                last_words.push(line.as_bytes());
             });
             let end = async {
                 let status = child.wait().await;
                 group.kill();
                 status
             };
-            let rest = async { tokio::join!(print, complain, end).2 };
+            let rest = async { tokio::join!(print, read_stderr, end).2 };
             tokio::pin!(write, rest);
             let mut is_written = false;
             loop {
@@ -300,8 +299,8 @@ impl Process {
     }
 }
 
-/// Calls `hear` with every line, without its end.
-async fn for_each_line(from: Option<impl AsyncRead + Unpin>, mut hear: impl FnMut(&[u8])) {
+/// Calls `on_line` with each line, without its newline.
+async fn for_each_line(from: Option<impl AsyncRead + Unpin>, mut on_line: impl FnMut(&[u8])) {
     let Some(from) = from else { return };
     let mut reader = BufReader::new(from);
     let mut line = Vec::new();
@@ -318,12 +317,12 @@ async fn for_each_line(from: Option<impl AsyncRead + Unpin>, mut hear: impl FnMu
         };
         reader.consume(taken);
         if is_whole {
-            hear(&line);
+            on_line(&line);
             line.clear();
         }
     }
     if !line.is_empty() {
-        hear(&line);
+        on_line(&line);
     }
 }
 
@@ -339,14 +338,15 @@ mod tests {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", script]);
         let mut heard = Vec::new();
-        let hear = |line: &[u8]| heard.push(String::from_utf8_lossy(line).into_owned());
-        let ended = Process::spawn(command).unwrap().finish(b"told\n".to_vec(), limit, stop, hear);
+        let on_line = |line: &[u8]| heard.push(String::from_utf8_lossy(line).into_owned());
+        let ended =
+            Process::spawn(command).unwrap().finish(b"told\n".to_vec(), limit, stop, on_line);
         (ended.await, heard)
     }
 
     const LONG: Duration = Duration::from_secs(60);
 
-    /// The kernel closes what a killed process had open before it is gone.
+    /// Polls, because a killed process closes its files before it disappears.
     async fn until_gone(pid: &str) {
         let is_gone = || {
             let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"));
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_is_told_heard_and_its_end_is_known() {
+    async fn passes_input_and_captures_output_and_status() {
         let stop = CancellationToken::new();
         let script = "cat; printf unfinished; echo trouble >&2; exit 4";
         let (ended, heard) = run(script, LONG, &stop).await;
@@ -371,16 +371,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_it_leaves_running_does_not_outlive_it() {
+    async fn kills_background_processes_on_exit() {
         let stop = CancellationToken::new();
-        // The one left behind has standard output open: as long as it lives, there is no end of it.
+        // The background process holds standard output open, so EOF requires its death.
         let (ended, heard) = run("sleep 1000 & echo $!", LONG, &stop).await;
         assert!(ended.unwrap().0.success());
         until_gone(&heard[0]).await;
     }
 
     #[tokio::test]
-    async fn stopped_or_over_time_it_is_told_to_end_and_killed_if_it_does_not() {
+    async fn terminates_then_kills_on_cancel_or_timeout() {
         let stop = CancellationToken::new();
         let (ended, heard) = run(
             "trap 'echo bye; exit' TERM; while :; do sleep 0.01; done",
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_has_left_the_group_is_killed_with_it() {
+    async fn kills_descendants_outside_group() {
         let stop = CancellationToken::new();
         let (ended, heard) = run("setsid sleep 1000 & echo $!; sleep 0.1", LONG, &stop).await;
         assert!(ended.unwrap().0.success());
@@ -404,13 +404,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn dropped_half_way_it_is_killed() {
+    async fn drop_kills_child() {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", "sleep 1000 & echo $!; wait"]);
         let (told, mut first) = tokio::sync::mpsc::unbounded_channel();
-        let hear = |line: &[u8]| told.send(String::from_utf8_lossy(line).into_owned()).unwrap();
+        let on_line = |line: &[u8]| told.send(String::from_utf8_lossy(line).into_owned()).unwrap();
         let stop = CancellationToken::new();
-        let run = Process::spawn(command).unwrap().finish(Vec::new(), LONG, &stop, hear);
+        let run = Process::spawn(command).unwrap().finish(Vec::new(), LONG, &stop, on_line);
         let pid = tokio::select! {
             ended = run => panic!("{ended:?}"),
             pid = first.recv() => pid.unwrap(),
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn watched_it_ends_with_its_own_status_and_reads_nothing() {
+    async fn watched_child_keeps_exit_status_and_has_no_input() {
         let stop = CancellationToken::new();
         let mut command = Command::new("/bin/sh");
         command
@@ -427,9 +427,9 @@ mod tests {
             .env("WORD", "a b")
             .current_dir("/");
         let mut heard = Vec::new();
-        let hear = |line: &[u8]| heard.push(String::from_utf8_lossy(line).into_owned());
+        let on_line = |line: &[u8]| heard.push(String::from_utf8_lossy(line).into_owned());
         let run = Process::spawn_watched(command).unwrap();
-        let (status, _) = run.finish(b"told\n".to_vec(), LONG, &stop, hear).await.unwrap();
+        let (status, _) = run.finish(b"told\n".to_vec(), LONG, &stop, on_line).await.unwrap();
         assert_eq!((status.code(), heard), (Some(9), vec!["a b /".to_owned()]));
 
         let missing = Process::spawn_watched(Command::new("/no/such/program")).unwrap();
@@ -439,13 +439,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn watched_it_dies_with_who_started_it() {
+    async fn watched_child_dies_with_parent() {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", "sleep 1000 & echo $!; wait"]);
         let mut process = Process::spawn_watched(command).unwrap();
         let mut lines = BufReader::new(process.child.stdout.take().unwrap()).lines();
         let pid = lines.next_line().await.unwrap().unwrap();
-        // As when this process is killed: nothing is sent, the pipe just ends.
+        // Simulate the parent's death: the pipe closes, and no signal is sent.
         drop(process.child.stdin.take());
         until_gone(&pid).await;
     }
@@ -468,26 +468,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn watched_it_does_not_outlive_a_standstill_of_who_started_it() {
+    async fn watched_child_dies_if_parent_stalls() {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", "setsid sleep 1000 & echo $!; wait"]);
         let mut process = Process::spawn_watched(command).unwrap();
         let mut lines = BufReader::new(process.child.stdout.take().unwrap()).lines();
         let pid = lines.next_line().await.unwrap().unwrap();
-        // Nobody calls `finish`, so nobody says that they live; the pipe stays open.
+        // Without `finish` there are no heartbeats, though the pipe stays open.
         until_gone(&pid).await;
         assert!(process.child.wait().await.unwrap().code().is_none());
     }
 
     #[tokio::test]
-    async fn watched_it_goes_on_for_as_long_as_who_started_it_lives() {
+    async fn watched_child_runs_while_parent_lives() {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", "sleep 5; echo done"]);
         let mut heard = Vec::new();
-        let hear = |line: &[u8]| heard.push(String::from_utf8_lossy(line).into_owned());
+        let on_line = |line: &[u8]| heard.push(String::from_utf8_lossy(line).into_owned());
         let run = Process::spawn_watched(command).unwrap();
         let stop = CancellationToken::new();
-        let (status, _) = run.finish(Vec::new(), LONG, &stop, hear).await.unwrap();
+        let (status, _) = run.finish(Vec::new(), LONG, &stop, on_line).await.unwrap();
         assert_eq!((status.code(), heard), (Some(0), vec!["done".to_owned()]));
     }
 }
