@@ -1,4 +1,5 @@
-//! What every Bessemer binary shares: configuration, telemetry, TLS provider, monitoring, shutdown. Nothing about machines.
+//! Code that all Bessemer binaries share: configuration, telemetry, TLS, monitoring and shutdown.
+//! It has no domain logic.
 //!
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
 //! release; programs should use `bessemer-client` and `bessemer-proto`.
@@ -34,7 +35,7 @@ pub fn chain(error: &(dyn Error + 'static)) -> String {
 
 /// Makes ring the process's TLS provider. Call first thing in `main`: clients panic without one, even for plain http.
 pub fn install_tls_provider() {
-    // An error means that a provider is installed already, which is all that is wanted.
+    // Fails only if a provider is already installed.
     rustls::crypto::ring::default_provider().install_default().ok();
 }
 

@@ -1,4 +1,4 @@
-//! What monitoring asks of a process over HTTP: its metrics, whether it lives, and whether it is of use.
+//! The HTTP endpoints for metrics, liveness and readiness.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -26,13 +26,12 @@ const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset
 type Refresh = Box<dyn Fn() + Send + Sync>;
 type Ready = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
 
-/// What a process tells of itself.
+/// A process's metrics and readiness check.
 pub struct Monitor {
-    /// Its metrics.
     pub registry: Registry,
-    /// Brings those metrics up to date that are looked up rather than counted.
+    /// Updates the metrics that are sampled at each scrape.
     pub refresh: Refresh,
-    /// Whether it is of use now, or why not.
+    /// Returns the reason if the process is not ready.
     pub ready: Ready,
 }
 
@@ -79,20 +78,18 @@ impl fmt::Debug for Monitor {
     }
 }
 
-/// An address that cannot be listened at.
+/// The metrics address cannot be bound.
 #[derive(Debug, thiserror::Error)]
 #[error("metrics_listen: cannot listen on {address}")]
 pub struct ListenError {
-    /// As configured.
     pub address: SocketAddr,
-    /// What the system says.
     pub source: std::io::Error,
 }
 
-/// The listener for metrics and health, if one is configured, and where it is.
+/// Binds the listener for metrics and health, if one is configured, and returns its address too.
 ///
 /// # Errors
-/// When the address is taken.
+/// If the address cannot be bound.
 pub async fn listen(
     address: Option<SocketAddr>,
 ) -> Result<Option<(TcpListener, SocketAddr)>, ListenError> {
@@ -105,11 +102,11 @@ pub async fn listen(
     bound.await.map(Some).map_err(|source| ListenError { address, source })
 }
 
-/// Serves `/metrics`, `/healthz` and `/readyz` by `transport`, whose certificate it tells of too. Never ends but with the
-/// listener.
+/// Serves `/metrics`, `/healthz` and `/readyz` over `transport`, and exports the expiry of its
+/// certificate.
 ///
 /// # Errors
-/// When the listener fails.
+/// If the listener fails.
 pub async fn serve(
     transport: Transport,
     listener: TcpListener,

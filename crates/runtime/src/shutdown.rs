@@ -1,4 +1,4 @@
-//! Stopping on purpose.
+//! Graceful shutdown on signals.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;

@@ -25,7 +25,7 @@ use crate::trace;
 
 static COLLECTOR: OnceLock<Collector> = OnceLock::new();
 
-/// How a process tells what it does.
+/// The logging and tracing settings of a process.
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
@@ -57,41 +57,30 @@ pub enum TelemetryError {
     /// The filter does not parse.
     #[error("log filter `{filter}` is wrong")]
     Filter {
-        /// As configured.
         filter: String,
-        /// Where and why.
         #[source]
         source: tracing_subscriber::filter::ParseError,
     },
     /// The file cannot be opened.
     #[error("cannot open log file {path}")]
     File {
-        /// As configured.
         path: PathBuf,
-        /// What the system says.
         #[source]
         source: std::io::Error,
     },
     /// TLS to the collector cannot be set up.
     #[error("cannot send traces to `{endpoint}`: {reason}")]
-    Tls {
-        /// As configured.
-        endpoint: String,
-        /// The cause.
-        reason: String,
-    },
+    Tls { endpoint: String, reason: String },
     /// The exporter refuses its configuration.
     #[error("cannot send traces to `{endpoint}`")]
     Exporter {
-        /// As configured.
         endpoint: String,
-        /// Why.
         #[source]
         source: opentelemetry_otlp::ExporterBuildError,
     },
 }
 
-/// Keeps traces flowing; flushes what is left when dropped.
+/// Flushes pending spans when dropped.
 #[derive(Debug)]
 pub struct Guard(());
 
@@ -104,10 +93,10 @@ impl Drop for Guard {
     }
 }
 
-/// Sends the spans that have ended, before the process is killed. Waits for the collector: to be called where that may be.
+/// Exports finished spans, before the process is killed. Blocks until the collector responds.
 pub fn flush() {
     if let Some(collector) = COLLECTOR.get() {
-        // Whoever asks has something else to do if the collector is gone.
+        // Best effort: the collector may be down.
         collector.force_flush().ok();
     }
 }

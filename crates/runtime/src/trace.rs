@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trace_is_told_in_a_header() {
+    fn trace_round_trips_through_header() {
         let trace = Trace::of(0x0192_f1a6_0000_7000_8000_0000_0000_0001);
         let header = trace.to_header();
         assert_eq!(header, "00-0192f1a6000070008000000000000001-0192f1a600007001-01");

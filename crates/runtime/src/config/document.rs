@@ -1,4 +1,4 @@
-//! File and environment as one TOML table, in which each value knows where it comes from.
+//! Merges the file and the environment into one TOML table that records each value's origin.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -8,11 +8,11 @@ use toml::de::{DeTable, DeValue};
 
 use super::{ConfigError, Settings};
 
-/// What names of variables begin with that set a field. Two underscores also stand between a table and what is in it.
+/// The prefix of configuration variables. Two underscores also separate a table from its keys.
 pub(super) const PREFIX: &str = "BESSEMER__";
 
-/// Bytes of the file, or a number behind its end for each variable.
-pub(super) type Place = Range<usize>;
+/// A byte range of the file. Each environment variable gets an offset past the file's end.
+pub(super) type Span = Range<usize>;
 
 impl Settings {
     pub(super) fn document(&self) -> Result<Spanned<DeTable<'_>>, ConfigError> {
@@ -32,8 +32,8 @@ impl Settings {
         Ok(document)
     }
 
-    /// Where a value comes from, in words.
-    pub(super) fn origin(&self, place: &Place) -> String {
+    /// Describes a value's origin: a line number or a variable name.
+    pub(super) fn origin(&self, place: &Span) -> String {
         match place.start.checked_sub(self.text.len() + 1) {
             None => {
                 let before = &self.text.as_bytes()[..place.start];
@@ -48,18 +48,18 @@ impl Settings {
     }
 }
 
-/// Puts a value where its name says, in tables that are made for it if need be.
-fn set<'t>(table: &mut DeTable<'t>, name: &str, value: &'t str, place: &Place) {
+/// Sets the value at the path `name`, creating tables as needed.
+fn set<'t>(table: &mut DeTable<'t>, name: &str, value: &'t str, place: &Span) {
     let (field, inside) = match name.split_once("__") {
         Some((field, inside)) => (field, Some(inside)),
         None => (name, None),
     };
     let field = Spanned::new(place.clone(), Cow::Owned(field.to_lowercase()));
     let Some(inside) = inside else {
-        // Addresses, paths and words are no TOML, and mean themselves.
+        // A value that is not valid TOML, such as an address or a path, is a string.
         let value = DeValue::parse(value)
             .map_or_else(|_| DeValue::String(Cow::Borrowed(value)), Spanned::into_inner);
-        table.insert(field, placed(value, place));
+        table.insert(field, with_span(value, place));
         return;
     };
     let empty = || Spanned::new(place.clone(), DeValue::Table(DeTable::new()));
@@ -72,15 +72,18 @@ fn set<'t>(table: &mut DeTable<'t>, name: &str, value: &'t str, place: &Place) {
     }
 }
 
-/// The value with everything in it at one place.
-fn placed<'t>(value: DeValue<'t>, place: &Place) -> Spanned<DeValue<'t>> {
+/// Gives a value and all nested values the same span.
+fn with_span<'t>(value: DeValue<'t>, place: &Span) -> Spanned<DeValue<'t>> {
     let value = match value {
         DeValue::Array(array) => DeValue::Array(
-            array.into_iter().map(|element| placed(element.into_inner(), place)).collect(),
+            array.into_iter().map(|element| with_span(element.into_inner(), place)).collect(),
         ),
         DeValue::Table(table) => {
             let field = |(name, value): (Spanned<_>, Spanned<_>)| {
-                (Spanned::new(place.clone(), name.into_inner()), placed(value.into_inner(), place))
+                (
+                    Spanned::new(place.clone(), name.into_inner()),
+                    with_span(value.into_inner(), place),
+                )
             };
             DeValue::Table(table.into_iter().map(field).collect())
         }

@@ -1,4 +1,4 @@
-//! A configuration as it is in force, with where each value comes from.
+//! Prints the effective configuration, with the origin of each value.
 
 use serde::Serialize;
 use toml::de::{DeTable, DeValue};
@@ -10,10 +10,11 @@ use super::{ConfigError, Settings};
 const COLUMN: usize = 60;
 
 impl Settings {
-    /// `config`, which was made of these settings, as TOML that would make the same; passwords in URLs are left out.
+    /// Renders `config`, which was parsed from these settings, as equivalent TOML. Passwords in
+    /// URLs are masked.
     ///
     /// # Errors
-    /// [`ConfigError::Wrong`] when these are not the settings that it was made of.
+    /// [`ConfigError::Wrong`] if the settings do not parse, or `config` cannot be serialized.
     pub fn effective(&self, config: &impl Serialize) -> Result<String, ConfigError> {
         let document = self.document()?;
         let shown = Table::try_from(config).map_err(|error| self.wrong(vec![error.to_string()]))?;
@@ -59,7 +60,7 @@ fn key(name: &str) -> String {
     }
 }
 
-/// Text whose URLs say nothing between their scheme and their host.
+/// Masks the user information of each URL in a text.
 fn without_passwords(text: &str) -> String {
     let mut parts = text.split("://");
     let mut shown = parts.next().unwrap_or_default().to_owned();
@@ -96,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn each_value_has_its_origin_and_the_whole_is_a_configuration() {
+    fn prints_valid_configuration_with_origins() {
         let text =
             "urls = [\"nats://me:it's,secret@h:4222\", 'nats://h2']\n\n[roles]\n'a b' = 'admin'\n";
         let settings = Settings::of(text, &[("BESSEMER__ROLES__X", "reader")]);

@@ -1,4 +1,5 @@
-//! Configuration: a TOML file and what the environment sets in it; every field known, every default in the type.
+//! Configuration from a TOML file and the environment. Unknown fields are rejected, and the types
+//! define the defaults.
 
 mod document;
 mod effective;
@@ -16,24 +17,22 @@ pub enum ConfigError {
     /// A file cannot be read.
     #[error("cannot read {path}")]
     Read {
-        /// The file.
         path: PathBuf,
-        /// What the system says.
         #[source]
         source: std::io::Error,
     },
-    /// It is not what the service expects.
+    /// The configuration is invalid.
     #[error("{name} cannot be used:{}", problems.iter().map(|it| format!("\n  {it}")).collect::<String>())]
     Wrong {
-        /// What it is called.
+        /// The configuration's name in messages.
         name: String,
-        /// All that is wrong, each with its place and its reason.
+        /// All problems, each with its location.
         problems: Vec<String>,
     },
 }
 
-/// What a service is told: the text of its file, and the variables `BESSEMER__FIELD` and `BESSEMER__TABLE__FIELD` of its
-/// environment, which win.
+/// A service's unparsed configuration: its file, and the environment variables `BESSEMER__FIELD`
+/// and `BESSEMER__TABLE__FIELD`, which take precedence.
 #[derive(Debug)]
 pub struct Settings {
     name: String,
@@ -42,7 +41,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// What this process was given, with a file or without one.
+    /// Reads the environment and the optional file.
     ///
     /// # Errors
     /// [`ConfigError::Read`] naming the file.
@@ -79,7 +78,7 @@ impl Binding {
     pub const KEYS: &[&str] = &["cluster_id"];
 }
 
-/// Reads a file that holds a secret; white space around it does not count. One that everybody may read is logged.
+/// Reads a secret from a file, and trims white space. Warns if other users can access the file.
 ///
 /// # Errors
 /// [`ConfigError::Read`] naming the file.
@@ -115,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_file_is_named() {
+    fn reports_missing_file() {
         let error = Settings::read(Some(Path::new("/nonexistent/api.toml"))).unwrap_err();
         assert_eq!(error.to_string(), "cannot read /nonexistent/api.toml");
     }

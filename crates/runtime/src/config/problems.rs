@@ -1,7 +1,7 @@
-//! From settings to a service's configuration, or to all that is wrong with them.
+//! Deserializes a configuration, and reports all of its problems at once.
 //!
-//! serde stops at the first problem. So what it complains of is taken out, and it is asked again: for a field that is missing,
-//! with something in its place.
+//! serde stops at the first error. The offending field is therefore removed, or a missing one gets
+//! a placeholder, and deserialization is repeated.
 
 use std::collections::BTreeSet;
 
@@ -9,20 +9,21 @@ use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeArray, DeTable, DeValue, Deserializer, Error};
 
-use super::document::Place;
+use super::document::Span;
 use super::{ConfigError, Settings};
 
-/// One of these is taken for most fields that must be given.
-const STAND_INS: [&str; 4] = ["1", r#""127.0.0.1:1""#, "[]", "{}"];
+/// Placeholders, one of which fits most required fields.
+const PLACEHOLDERS: [&str; 4] = ["1", r#""127.0.0.1:1""#, "[]", "{}"];
 
-/// Where stand-ins are: nowhere.
-const NOWHERE: Place = usize::MAX..usize::MAX;
+/// The span of a placeholder.
+const NOWHERE: Span = usize::MAX..usize::MAX;
 
 impl Settings {
-    /// What the service makes of them.
+    /// Deserializes the settings.
     ///
     /// # Errors
-    /// [`ConfigError::Wrong`] with every field that is unknown, missing or cannot be read, and its line or variable.
+    /// [`ConfigError::Wrong`] with every unknown, missing or invalid field, and its line or
+    /// variable.
     pub fn config<T: DeserializeOwned>(&self) -> Result<T, ConfigError> {
         self.parse(self.document()?)
     }
@@ -72,7 +73,7 @@ impl Settings {
                 if !taken_out.contains(field) {
                     problems.push((NOWHERE.start, format!("`{field}` is missing")));
                 }
-                if !stand_in::<T>(&mut document, field) {
+                if !insert_placeholder::<T>(&mut document, field) {
                     break;
                 }
             } else {
@@ -97,14 +98,17 @@ fn read<T: DeserializeOwned>(document: &Spanned<DeTable<'_>>) -> Result<T, Error
     T::deserialize(Deserializer::from(document.clone()))
 }
 
-/// The field that serde misses, as it says so.
+/// The field name in serde's "missing field" message.
 fn missing(message: &str) -> Option<&str> {
     message.strip_prefix("missing field `")?.strip_suffix('`')
 }
 
-/// Puts something in the place of a missing field. Answers whether there is something that it may be.
-fn stand_in<T: DeserializeOwned>(document: &mut Spanned<DeTable<'_>>, field: &str) -> bool {
-    STAND_INS.iter().any(|value| {
+/// Inserts a placeholder for a missing field. Returns whether one fits its type.
+fn insert_placeholder<T: DeserializeOwned>(
+    document: &mut Spanned<DeTable<'_>>,
+    field: &str,
+) -> bool {
+    PLACEHOLDERS.iter().any(|value| {
         let Ok(value) = DeValue::parse(value) else { return false };
         let name = Spanned::new(NOWHERE, field.to_owned().into());
         document.get_mut().insert(name, Spanned::new(NOWHERE, value.into_inner()));
@@ -112,8 +116,9 @@ fn stand_in<T: DeserializeOwned>(document: &mut Spanned<DeTable<'_>>, field: &st
     })
 }
 
-/// Takes out the innermost field at a place, or the element of an array. Answers its path, which is empty when there is none.
-fn take_out(table: &mut DeTable<'_>, place: &Place) -> Vec<String> {
+/// Removes the innermost field or array element at a span. Returns its path, which is empty if
+/// nothing matches.
+fn take_out(table: &mut DeTable<'_>, place: &Span) -> Vec<String> {
     let mut found = None;
     for (name, value) in table.iter_mut() {
         let inside = take_out_of(value.get_mut(), place);
@@ -132,7 +137,7 @@ fn take_out(table: &mut DeTable<'_>, place: &Place) -> Vec<String> {
     }
 }
 
-fn take_out_of(value: &mut DeValue<'_>, place: &Place) -> Option<Vec<String>> {
+fn take_out_of(value: &mut DeValue<'_>, place: &Span) -> Option<Vec<String>> {
     match value {
         DeValue::Table(table) => Some(take_out(table, place)).filter(|path| !path.is_empty()),
         DeValue::Array(array) => {
@@ -191,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn the_environment_wins() {
+    fn environment_overrides_file() {
         let variables = [
             ("BESSEMER__DATA_DIR", "/e"),
             ("BESSEMER__TLS__INSECURE", "true"),
@@ -204,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_wrong_is_told_at_once() {
+    fn reports_all_problems_at_once() {
         let text = "id = 'one'\nlsiten = 1\n[[members]]\nid = 1\n[[members]]\nid = 2\naddress = 'x'\n\
             [tls]\ninsecure = 'yes'\n";
         let told = problems(text, &[("BESSEMER__TLS__NAMES", "7"), ("BESSEMER__TSL", "1")]);
@@ -226,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_no_toml_is_named_by_its_lines() {
+    fn reports_lines_of_syntax_errors() {
         let told = problems("id = 1\nid 2\ndata_dir = \"x\n", &[]);
         assert!(told[0].starts_with("line 2: key with no value"), "{told:#?}");
     }

@@ -128,7 +128,7 @@ async fn accept(mut listener: Listener, server: Server) {
         while connections.try_join_next().is_some() {}
         if let Protocol::Http { unsent_bytes } = server.protocol {
             let socket = SockRef::from(stream.tcp());
-            // Serving works without either.
+            // Both socket options are best effort.
             socket.set_tcp_user_timeout(Some(SEND_TIMEOUT)).ok();
             unsent_bytes.and_then(|bytes| socket.set_tcp_notsent_lowat(bytes).ok());
         }
@@ -238,7 +238,7 @@ impl Server {
         let (in_progress, response) = (activity.begin(), self.service.clone().oneshot(request));
         async move {
             let mut response = response.await?;
-            // Handlers take any body that fails for a bad request, which clients do not retry.
+            // Handlers report any body error as a bad request, which clients would not retry.
             if let Some(status) =
                 refusal.filter(|_| !is_grpc).and_then(|refusal| refusal.get().copied())
             {

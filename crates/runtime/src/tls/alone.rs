@@ -1,6 +1,6 @@
-//! Trust in single certificates. BMCs and agents of other makes come with certificates that they signed themselves, and many of those
-//! call themselves authorities or bear no name that they are reached by: the strict rules for chains refuse them, but who has the key
-//! of just this certificate is the one that was meant.
+//! Trust in individual certificates. BMCs and third-party agents use self-signed certificates,
+//! which often are marked as a CA or lack the host's name. Chain validation rejects them, but the
+//! key of that exact certificate still authenticates the peer.
 
 use std::sync::Arc;
 
@@ -77,17 +77,17 @@ fn verify_tls12_with_key(
     }
 }
 
-/// Takes a certificate that is one of these, or that one of these has signed.
+/// Accepts a certificate that is listed, or is signed by a listed one.
 #[derive(Debug)]
 struct OneOfThese {
     certificates: Vec<CertificateDer<'static>>,
     as_authorities: Arc<WebPkiServerVerifier>,
 }
 
-/// TLS for asking servers that have one of the certificates in `pem`, or one that is signed by one of them, and no other.
+/// A client configuration that trusts only the certificates in `pem`, and those signed by them.
 ///
 /// # Errors
-/// When there is no certificate in it.
+/// If `pem` has no certificate.
 pub fn trusting(pem: &[u8]) -> Result<ClientConfig, Error> {
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let certificates = certificates

@@ -1,4 +1,4 @@
-//! The `[tls]` table of a configuration, and what is wrong with it.
+//! The `[tls]` table, and its validation.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,14 +12,14 @@ use serde::{Deserialize, Serialize};
 
 use super::files::{Files, Fingerprint, Paths};
 use super::trust::{Callers, Own, Servers};
-use super::{Answering, Secure, Transport};
+use super::{Secure, ServerConfigs, Transport};
 
-/// Names of the protocols within TLS (RFC 7301).
+/// ALPN protocol names (RFC 7301).
 const HTTP_1: &[u8] = b"http/1.1";
 const HTTP_2: &[u8] = b"h2";
 
-/// The `[tls]` table: how a service proves who it is, and whom it believes. Without it everything is in the clear, which
-/// only loopback addresses allow.
+/// The `[tls]` table: a service's certificate and trusted CAs. Without it, traffic is plaintext,
+/// which by default only loopback addresses allow.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
@@ -34,20 +34,20 @@ pub struct Config {
     pub insecure: bool,
 }
 
-/// All that is wrong with a `[tls]` table.
+/// An invalid `[tls]` table.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}", problems.join("; "))]
 pub struct InvalidTls {
-    /// One for each field that is wrong; says the way out.
+    /// One message for each invalid field, with the fix.
     pub problems: Vec<String>,
 }
 
 impl Config {
-    /// What a service speaks, that listens at `listeners`: each a field of its configuration and its address.
+    /// The transport of a service. `listeners` has the field name and address of each listener.
     ///
     /// # Errors
-    /// [`InvalidTls`] with all problems: files that are missing or do not belong together, and addresses that others can
-    /// reach without TLS when nobody said so.
+    /// [`InvalidTls`] with all problems: missing or mismatched files, and plaintext listeners
+    /// beyond loopback without `insecure`.
     pub fn service(
         &self,
         listeners: &[(&str, Option<SocketAddr>)],
@@ -89,8 +89,8 @@ impl Config {
         if given == 0 { Ok(Transport::plain()) } else { self.open(None) }
     }
 
-    /// What a program speaks that only asks others: with an authority it is TLS, with a certificate it can say who asks.
-    /// `pinned` is the authority's fingerprint where its certificate is not at hand.
+    /// The transport of a client. A CA enables TLS, and a certificate enables client
+    /// authentication. `pinned` is the CA's fingerprint, for a client that lacks its certificate.
     ///
     /// # Errors
     /// [`InvalidTls`] with all problems.
@@ -123,7 +123,7 @@ impl Config {
         let has_own = own.is_some();
         let files = Arc::new(Files::open(Paths { own, ca: self.ca_file.clone(), pinned })?);
         let servers = Servers::of(Arc::clone(&files));
-        // What is agreed on once must not outlive the certificates: every connection shows them anew.
+        // Session resumption is off, so that every connection verifies the current certificates.
         let mut client = ClientConfig::builder_with_protocol_versions(&[&TLS13])
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(servers.clone()))
@@ -131,7 +131,7 @@ impl Config {
         client.resumption = Resumption::disabled();
         let mut grpc = client.clone();
         grpc.alpn_protocols = vec![HTTP_2.to_vec()];
-        let answering = has_own.then(|| {
+        let server_configs = has_own.then(|| {
             let answer = |protocol: &[u8]| {
                 let mut server = ServerConfig::builder_with_protocol_versions(&[&TLS13])
                     .with_client_cert_verifier(Arc::new(Callers(Arc::clone(&files))))
@@ -141,10 +141,10 @@ impl Config {
                 server.alpn_protocols = vec![protocol.to_vec()];
                 Arc::new(server)
             };
-            Answering { grpc: answer(HTTP_2), http: answer(HTTP_1) }
+            ServerConfigs { grpc: answer(HTTP_2), http: answer(HTTP_1) }
         });
-        let (asking_grpc, asking_http) = (Arc::new(grpc), client);
-        let secure = Secure { asking_grpc, asking_http, files, servers, answering };
+        let (grpc_config, http_config) = (Arc::new(grpc), client);
+        let secure = Secure { grpc_config, http_config, files, servers, server_configs };
         Ok(Transport(Some(Arc::new(secure))))
     }
 }
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn others_are_not_let_in_by_mistake() {
+    fn rejects_plaintext_beyond_loopback_by_default() {
         let config = Config::default();
         assert_eq!(problems(&config, "127.0.0.1:1"), Vec::<String>::new());
         assert_eq!(problems(&config, "[::1]:1"), Vec::<String>::new());
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_wrong_is_told_at_once() {
+    fn reports_all_problems_at_once() {
         let half = Config { key_file: file("key"), insecure: true, ..Config::default() };
         let told = problems(&half, "127.0.0.1:1").join("\n");
         for field in ["tls.certificate_file is missing", "tls.ca_file is missing", "tls.insecure"] {
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn who_only_asks_needs_an_authority_to_be_somebody() {
+    fn client_certificate_requires_ca() {
         assert!(!Config::default().client(None).unwrap().is_secure());
         let own = Config { certificate_file: file("c"), key_file: file("k"), ..Config::default() };
         let told = own.client(None).unwrap_err().to_string();
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_say_what_is_spoken() {
+    fn url_scheme_must_match_transport() {
         let plain = Transport::plain();
         assert_eq!(plain.endpoint("https://h:1").unwrap_err().url, "https://h:1");
         plain.endpoint("http://h:1").unwrap();
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn fingerprints_are_read_as_they_are_written() {
+    fn fingerprints_round_trip() {
         let fingerprint = Fingerprint::of(b"certificate");
         let text = fingerprint.to_string();
         assert_eq!(text.parse(), Ok(fingerprint));

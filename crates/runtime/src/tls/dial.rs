@@ -1,4 +1,4 @@
-//! Connections to others.
+//! Outgoing connections.
 
 use std::io;
 use std::sync::Arc;
@@ -18,17 +18,16 @@ use super::Transport;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{url}` {reason}")]
 pub struct InvalidUrl {
-    /// As it was given.
     pub url: String,
-    /// What is wrong with it and the way out; reads on from the URL.
+    /// The problem and its fix, as the rest of the message after the URL.
     pub reason: &'static str,
 }
 
 impl Transport {
-    /// Where gRPC is spoken. Nothing is ever spoken in the clear by who has certificates, nor the other way round.
+    /// A gRPC endpoint. The URL's scheme must match the transport, so TLS is never downgraded.
     ///
     /// # Errors
-    /// [`InvalidUrl`] when the scheme is not that of this transport, or it is no URL.
+    /// [`InvalidUrl`] if the URL is malformed or has another scheme.
     pub fn endpoint(&self, url: &str) -> Result<Endpoint, InvalidUrl> {
         let refuse = |reason| InvalidUrl { url: url.to_owned(), reason };
         match (self.is_secure(), url.split_once("://").map(|(scheme, _)| scheme)) {
@@ -51,19 +50,19 @@ impl Transport {
     pub fn channel(&self, endpoint: &Endpoint) -> Channel {
         match &self.0 {
             None => endpoint.connect_lazy(),
-            Some(secure) => lazy_channel(endpoint, Arc::clone(&secure.asking_grpc)),
+            Some(secure) => lazy_channel(endpoint, Arc::clone(&secure.grpc_config)),
         }
     }
 
-    /// A channel that is connected.
+    /// Connects immediately.
     ///
     /// # Errors
-    /// When it cannot be, or the other side is not believed.
+    /// If the connection fails, or the server's certificate is not trusted.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
         match &self.0 {
             None => endpoint.connect().await,
             Some(secure) => {
-                let config = Arc::clone(&secure.asking_grpc);
+                let config = Arc::clone(&secure.grpc_config);
                 let connector = service_fn(move |uri: Uri| {
                     let config = Arc::clone(&config);
                     async move { Ok::<_, io::Error>(TokioIo::new(dial(config, &uri).await?)) }

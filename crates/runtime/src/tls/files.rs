@@ -1,4 +1,4 @@
-//! Certificates, keys and authorities, as their files have them now.
+//! Loads and reloads certificates, keys and CAs.
 
 use std::fmt;
 use std::io::Read;
@@ -20,15 +20,15 @@ use sha2::{Digest, Sha256};
 
 use super::config::InvalidTls;
 
-/// Files are looked at when a connection is made, but not more often than this.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The minimum interval between reloads, which happen when a connection is made.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// SHA-256 of a certificate of an authority, in DER: what a machine is given that has no room for the certificate.
+/// The SHA-256 of a certificate in DER. Identifies the CA to a machine that has no room for the
+/// certificate itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Fingerprint([u8; 32]);
 
 impl Fingerprint {
-    /// That of a certificate.
     #[must_use]
     pub fn of(certificate: &[u8]) -> Self {
         Self(Sha256::digest(certificate).into())
@@ -45,7 +45,7 @@ impl fmt::Display for Fingerprint {
 impl FromStr for Fingerprint {
     type Err = String;
 
-    /// 64 hexadecimal digits; colons between them do not count, as OpenSSL writes them.
+    /// Parses 64 hexadecimal digits. Colons, as OpenSSL prints them, are ignored.
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong =
             || format!("`{text}` is not the SHA-256 of a certificate: 64 hexadecimal digits");
@@ -62,7 +62,6 @@ impl FromStr for Fingerprint {
     }
 }
 
-/// Which files.
 #[derive(Debug)]
 pub(super) struct Paths {
     /// Certificate and key.
@@ -71,21 +70,22 @@ pub(super) struct Paths {
     pub(super) pinned: Option<Fingerprint>,
 }
 
-/// What they hold, ready for use.
+/// The parsed contents of the files.
 #[derive(Debug)]
 pub(super) struct Credentials {
     pub(super) own: Option<Arc<CertifiedKey>>,
-    /// None where servers are known by their authority's fingerprint.
+    /// `None` if servers are verified by a pinned CA fingerprint.
     pub(super) servers: Option<Arc<dyn ServerCertVerifier>>,
     pub(super) callers: Option<Arc<dyn ClientCertVerifier>>,
     pub(super) pinned: Option<Fingerprint>,
 }
 
 impl Credentials {
-    /// When our own certificate ends.
+    /// The expiry of this process's certificate, if it has one.
     pub(super) fn expires_at(&self) -> Option<SystemTime> {
         let (certificate, others) = self.own.as_ref()?.cert.split_first()?;
-        // rustls reads dates only to judge them, and says them when it finds a certificate expired: by then every one is.
+        // rustls exposes `not_after` only in its expiry error, so verify at a time in the far
+        // future.
         let checked = self.callers.as_ref()?.verify_client_cert(
             certificate,
             others,
@@ -108,14 +108,14 @@ pub(super) struct Files {
 }
 
 struct Held {
-    /// What was read last, whether it could be used or not.
+    /// The last contents read, even if invalid.
     read: Vec<Vec<u8>>,
-    looked_at: Instant,
+    checked_at: Instant,
     credentials: Arc<Credentials>,
 }
 
 impl fmt::Debug for Held {
-    /// Without what was read, which holds the private key.
+    /// Omits the raw contents, which include the private key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Held").field("credentials", &self.credentials).finish_non_exhaustive()
     }
@@ -125,21 +125,21 @@ impl Files {
     pub(super) fn open(paths: Paths) -> Result<Self, InvalidTls> {
         let read = paths.read().map_err(|problems| InvalidTls { problems })?;
         let credentials = paths.parse(&read).map_err(|problems| InvalidTls { problems })?;
-        let held = Held { read, looked_at: Instant::now(), credentials: Arc::new(credentials) };
+        let held = Held { read, checked_at: Instant::now(), credentials: Arc::new(credentials) };
         Ok(Self { paths, held: Mutex::new(held) })
     }
 
-    /// What is in force now.
+    /// The current credentials, reloaded if due.
     pub(super) fn now(&self) -> Arc<Credentials> {
         let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-        if held.looked_at.elapsed() >= LOOK_EVERY {
-            held.looked_at = Instant::now();
-            self.look(&mut held);
+        if held.checked_at.elapsed() >= RELOAD_INTERVAL {
+            held.checked_at = Instant::now();
+            self.reload(&mut held);
         }
         Arc::clone(&held.credentials)
     }
 
-    fn look(&self, held: &mut Held) {
+    fn reload(&self, held: &mut Held) {
         let refused = |problems: Vec<String>| {
             let problems = problems.join("; ");
             tracing::error!(problems, "new certificates cannot be used; keeping the previous ones");
@@ -147,7 +147,7 @@ impl Files {
         let read = match self.paths.read() {
             Ok(read) if read == held.read => return,
             Ok(read) => read,
-            // In the middle of being replaced, or gone: the next look tells.
+            // The file may be in the middle of a replacement. The next reload retries.
             Err(problems) => return refused(problems),
         };
         match self.paths.parse(&read) {
@@ -179,7 +179,7 @@ impl Paths {
         if problems.is_empty() { Ok(contents) } else { Err(problems) }
     }
 
-    /// Makes of what [`Self::read`] gave what TLS needs.
+    /// Parses the output of [`Self::read`].
     fn parse(&self, contents: &[Vec<u8>]) -> Result<Credentials, Vec<String>> {
         let mut problems = Vec::new();
         let mut contents = contents.iter();

@@ -1,4 +1,4 @@
-//! Connections from others: in the clear or by TLS, for gRPC and for HTTP alike.
+//! Incoming gRPC and HTTP connections, in plaintext or with TLS.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,18 +22,17 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
-use super::places::{Place, Places};
-use super::{Answering, Transport};
+use super::places::{ConnectionLimit, ConnectionSlot};
+use super::{ServerConfigs, Transport};
 use crate::contacts::{self, Contact};
 
 /// The timeout for a handshake. A slow machine can need seconds, and some clients do not retry.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(30);
 
-/// Handshakes under way; who comes then waits until one is done, which is soon. As many as a rack that is switched on at once.
+/// The limit on concurrent handshakes, sized for a rack that boots at once. Further clients wait.
 const HANDSHAKES_AT_ONCE: usize = 4096;
 
-/// How an idle caller is asked whether it is still there: one that lost its power never says that it is gone, and would keep its
-/// place.
+/// Detects half-open connections, which would otherwise hold their slots forever.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(60))
     .with_interval(Duration::from_secs(10))
@@ -43,24 +42,23 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 const GRPC_FILE_PARTS: u64 = 4;
 const HTTP_FILE_PARTS: u64 = 8;
 
-/// A pause after the system refused a connection: it lacks files or memory.
+/// The delay after `accept` fails for lack of file descriptors or memory.
 const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 
-/// Who is at the other end of a connection.
+/// The remote end of a connection.
 #[derive(Debug, Clone)]
 pub struct Peer {
-    /// Where the connection comes from.
     pub address: SocketAddr,
-    /// What the caller's certificate says that it is: the URIs among its names. Empty without one.
+    /// The URI names in the client's certificate; empty without a certificate.
     pub uris: Arc<[String]>,
 }
 
-/// A connection from others.
+/// An accepted connection.
 #[derive(Debug)]
 pub struct Stream {
     peer: Peer,
     io: Io,
-    _place: Place,
+    _slot: ConnectionSlot,
 }
 
 #[derive(Debug)]
@@ -69,10 +67,10 @@ enum Io {
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-/// Takes connections. A caller whose handshake fails is logged and forgotten, and holds nobody up.
+/// Accepts connections. A failed handshake is logged, and does not block other clients.
 pub struct Listener {
     tcp: TcpListener,
-    places: Arc<Places>,
+    slots: Arc<ConnectionLimit>,
     acceptor: Option<TlsAcceptor>,
     handshakes: FuturesUnordered<BoxFuture<'static, Option<Stream>>>,
 }
@@ -84,30 +82,31 @@ impl std::fmt::Debug for Listener {
 }
 
 impl Transport {
-    /// Takes connections of gRPC from `tcp` in this transport's way.
+    /// Accepts gRPC connections from `tcp` with this transport.
     #[must_use]
     pub fn grpc(&self, tcp: TcpListener) -> Listener {
-        self.listener(tcp, Places::part_of_files(GRPC_FILE_PARTS), |answering| &answering.grpc)
+        self.listener(tcp, ConnectionLimit::part_of_files(GRPC_FILE_PARTS), |it| &it.grpc)
     }
 
-    /// Takes connections of HTTP from `tcp` in this transport's way.
+    /// Accepts HTTP connections from `tcp` with this transport.
     #[must_use]
     pub fn http(&self, tcp: TcpListener) -> Listener {
-        self.listener(tcp, Places::part_of_files(HTTP_FILE_PARTS), |answering| &answering.http)
+        self.listener(tcp, ConnectionLimit::part_of_files(HTTP_FILE_PARTS), |it| &it.http)
     }
 
     fn listener(
         &self,
         tcp: TcpListener,
-        places: Arc<Places>,
-        protocol: fn(&Answering) -> &Arc<ServerConfig>,
+        slots: Arc<ConnectionLimit>,
+        protocol: fn(&ServerConfigs) -> &Arc<ServerConfig>,
     ) -> Listener {
         let acceptor = self.0.as_ref().map(|secure| {
-            let answering = secure.answering.as_ref();
-            let answering = answering.expect("who listens by TLS was opened as a service");
-            TlsAcceptor::from(Arc::clone(protocol(answering)))
+            let server_configs = secure.server_configs.as_ref();
+            let server_configs =
+                server_configs.expect("who listens by TLS was opened as a service");
+            TlsAcceptor::from(Arc::clone(protocol(server_configs)))
         });
-        Listener { tcp, places, acceptor, handshakes: FuturesUnordered::new() }
+        Listener { tcp, slots, acceptor, handshakes: FuturesUnordered::new() }
     }
 }
 
@@ -126,30 +125,32 @@ impl Listener {
                 .with_safe_default_protocol_versions()
                 .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
                 .map_err(io::Error::other)?;
-        let (places, acceptor) =
-            (Places::part_of_files(HTTP_FILE_PARTS), Some(TlsAcceptor::from(Arc::new(config))));
-        Ok(Self { tcp, places, acceptor, handshakes: FuturesUnordered::new() })
+        let (slots, acceptor) = (
+            ConnectionLimit::part_of_files(HTTP_FILE_PARTS),
+            Some(TlsAcceptor::from(Arc::new(config))),
+        );
+        Ok(Self { tcp, slots, acceptor, handshakes: FuturesUnordered::new() })
     }
 
-    /// The next connection that is ready for use. May be dropped and called again.
+    /// The next established connection. Cancel-safe.
     pub async fn next(&mut self) -> Stream {
         loop {
             let has_room = self.handshakes.len() < HANDSHAKES_AT_ONCE;
             tokio::select! {
-                accepted = self.places.accept(&self.tcp), if has_room => match accepted {
-                    Ok((connection, address, place)) => {
-                        // Only slower without.
+                accepted = self.slots.accept(&self.tcp), if has_room => match accepted {
+                    Ok((connection, address, slot)) => {
+                        // Best effort: a failure only adds latency.
                         connection.set_nodelay(true).ok();
                         SockRef::from(&connection).set_tcp_keepalive(&KEEPALIVE).ok();
                         match self.acceptor.clone() {
-                            None => return Stream::plain(connection, address, place),
+                            None => return Stream::plain(connection, address, slot),
                             Some(acceptor) => {
-                                let shaken = shake(acceptor, connection, address, place);
+                                let shaken = handshake(acceptor, connection, address, slot);
                                 self.handshakes.push(Box::pin(shaken));
                             }
                         }
                     }
-                    Err(error) if is_of_the_caller(&error) => {}
+                    Err(error) if is_client_error(&error) => {}
                     Err(error) => {
                         tracing::warn!(%error, "a connection was not accepted");
                         tokio::time::sleep(REFUSED_PAUSE).await;
@@ -164,7 +165,7 @@ impl Listener {
         }
     }
 
-    /// The connections, for a gRPC server; they never end.
+    /// An endless stream of connections, for a gRPC server.
     pub fn incoming(self) -> impl futures::Stream<Item = io::Result<Stream>> + Send {
         futures::stream::unfold(self, |mut listener| async move {
             Some((Ok(listener.next().await), listener))
@@ -172,16 +173,16 @@ impl Listener {
     }
 }
 
-fn is_of_the_caller(error: &io::Error) -> bool {
+fn is_client_error(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
 }
 
-async fn shake(
+async fn handshake(
     acceptor: TlsAcceptor,
     connection: TcpStream,
     address: SocketAddr,
-    place: Place,
+    slot: ConnectionSlot,
 ) -> Option<Stream> {
     let refused = |error: &dyn std::fmt::Display| {
         tracing::info!(peer.address = %address, %error, "TLS handshake refused");
@@ -192,7 +193,7 @@ async fn shake(
             let certificate = tls.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let uris = certificate.map(uris).unwrap_or_default().into();
             let io = Io::Tls(Box::new(tls));
-            Some(Stream { peer: Peer { address, uris }, io, _place: place })
+            Some(Stream { peer: Peer { address, uris }, io, _slot: slot })
         }
         Ok(Err(error)) => {
             refused(&error);
@@ -219,16 +220,16 @@ fn uris(certificate: &CertificateDer<'_>) -> Vec<String> {
 }
 
 impl Stream {
-    fn plain(connection: TcpStream, address: SocketAddr, place: Place) -> Self {
+    fn plain(connection: TcpStream, address: SocketAddr, slot: ConnectionSlot) -> Self {
         let peer = Peer { address, uris: Arc::default() };
-        Self { peer, io: Io::Plain(connection), _place: place }
+        Self { peer, io: Io::Plain(connection), _slot: slot }
     }
 
     pub(crate) const fn peer(&self) -> &Peer {
         &self.peer
     }
 
-    /// The connection below.
+    /// The underlying TCP stream.
     #[must_use]
     pub fn tcp(&self) -> &TcpStream {
         match &self.io {
@@ -260,7 +261,7 @@ impl axum::serve::Listener for Listener {
         (stream, peer)
     }
 
-    /// Ourselves, as a peer without a certificate.
+    /// The local address, as a peer without a certificate.
     fn local_addr(&self) -> io::Result<Peer> {
         Ok(Peer { address: self.tcp.local_addr()?, uris: Arc::default() })
     }
@@ -331,10 +332,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_finds_no_place_has_the_next_that_is_free() {
+    async fn connection_waits_for_free_slot() {
         let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = tcp.local_addr().unwrap();
-        let mut listener = Listener { places: Places::new(1), ..Transport::plain().http(tcp) };
+        let mut listener =
+            Listener { slots: ConnectionLimit::new(1), ..Transport::plain().http(tcp) };
         let _callers = [
             TcpStream::connect(address).await.unwrap(),
             TcpStream::connect(address).await.unwrap(),
@@ -350,13 +352,13 @@ mod tests {
     async fn a_slow_client_has_30_seconds_for_its_handshake() {
         let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _client = TcpStream::connect(tcp.local_addr().unwrap()).await.unwrap();
-        let (connection, address, place) = Places::new(1).accept(&tcp).await.unwrap();
+        let (connection, address, slot) = ConnectionLimit::new(1).accept(&tcp).await.unwrap();
         let config = rustls::ServerConfig::builder()
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(rustls::server::ResolvesServerCertUsingSni::new()));
         tokio::time::pause();
         let start = tokio::time::Instant::now();
-        assert!(shake(Arc::new(config).into(), connection, address, place).await.is_none());
+        assert!(handshake(Arc::new(config).into(), connection, address, slot).await.is_none());
         assert_eq!(start.elapsed().as_secs(), 30);
     }
 }

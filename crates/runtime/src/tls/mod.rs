@@ -1,8 +1,8 @@
-//! How processes speak with each other: by TLS 1.3, each side with a certificate where it has one, or in the clear on
+//! Transport between processes: TLS 1.3 with optional client certificates, or plaintext on
 //! loopback.
 //!
-//! Certificates are read again when their files change, without a restart; a file that cannot be used is logged and the
-//! one before kept. A connection that is open stays as it was begun.
+//! Certificates are reloaded when their files change. An invalid update is logged and ignored. Open
+//! connections are unaffected.
 
 mod alone;
 mod config;
@@ -29,29 +29,29 @@ pub use self::places::network_of;
 pub use self::public::{client_with, is_certificate_error, public_verifier};
 use self::trust::Servers;
 
-/// How a process speaks with others. Clones share the certificates.
+/// A process's TLS or plaintext transport. Clones share the certificates.
 #[derive(Debug, Clone, Default)]
 pub struct Transport(Option<Arc<Secure>>);
 
 #[derive(Debug)]
 struct Secure {
-    asking_grpc: Arc<rustls::ClientConfig>,
-    asking_http: rustls::ClientConfig,
+    grpc_config: Arc<rustls::ClientConfig>,
+    http_config: rustls::ClientConfig,
     files: Arc<Files>,
     servers: Servers,
-    /// None without a certificate of its own: then it can only ask.
-    answering: Option<Answering>,
+    /// `None` without a certificate, in which case the process can only be a client.
+    server_configs: Option<ServerConfigs>,
 }
 
-/// The two differ in the protocol that they agree on.
+/// The two differ only in their ALPN protocol.
 #[derive(Debug)]
-struct Answering {
+struct ServerConfigs {
     grpc: Arc<rustls::ServerConfig>,
     http: Arc<rustls::ServerConfig>,
 }
 
 impl Transport {
-    /// Everything in the clear.
+    /// A plaintext transport.
     #[must_use]
     pub fn plain() -> Self {
         Self::default()
@@ -63,13 +63,13 @@ impl Transport {
         self.0.is_some()
     }
 
-    /// What URLs begin with: `https` or `http`.
+    /// The URL scheme: `https` or `http`.
     #[must_use]
     pub const fn scheme(&self) -> &'static str {
         if self.is_secure() { "https" } else { "http" }
     }
 
-    /// When the certificate that is shown to others ends; none without one.
+    /// The expiry of this process's certificate, if it has one.
     #[must_use]
     pub fn certificate_expires_at(&self) -> Option<SystemTime> {
         self.0.as_ref()?.files.now().expires_at()
@@ -82,13 +82,13 @@ impl Transport {
         credentials.own.as_ref()?.cert.get(1..)?.last().map(|it| Fingerprint::of(it))
     }
 
-    /// What HTTP clients are to be built with; none in the clear.
+    /// The TLS configuration for HTTP clients; `None` for plaintext.
     #[must_use]
     pub fn http_client(&self) -> Option<rustls::ClientConfig> {
-        self.0.as_ref().map(|secure| secure.asking_http.clone())
+        self.0.as_ref().map(|secure| secure.http_config.clone())
     }
 
-    /// The same for servers that may be others than the cluster's, which `others` believes or not.
+    /// As [`Self::http_client`], with `others` verifying servers outside the cluster.
     #[must_use]
     pub fn http_client_beside(
         &self,

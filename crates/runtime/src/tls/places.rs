@@ -10,27 +10,27 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Files that a process asks to have open: as many as its systemd unit lets it.
+/// The target limit on open files, equal to that of the systemd units.
 const FILES: u64 = 65_536;
 
-/// Places for connections.
+/// The connection slots of one listener.
 #[derive(Debug)]
-pub(super) struct Places {
+pub(super) struct ConnectionLimit {
     free: Arc<Semaphore>,
-    /// What one network may take, so that it leaves some to others.
+    /// The limit for one network, so that it cannot starve the others.
     share: usize,
     taken: Mutex<HashMap<IpAddr, usize>>,
 }
 
-/// The place of a connection, which has it until this is dropped.
+/// A connection's slot, released on drop.
 #[derive(Debug)]
-pub(super) struct Place {
-    places: Arc<Places>,
+pub(super) struct ConnectionSlot {
+    slots: Arc<ConnectionLimit>,
     network: IpAddr,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Places {
+impl ConnectionLimit {
     pub(super) fn new(count: usize) -> Arc<Self> {
         Arc::new(Self {
             free: Arc::new(Semaphore::new(count)),
@@ -39,23 +39,23 @@ impl Places {
         })
     }
 
-    /// Places for one in `parts` of the process's files.
+    /// A limit of `1 / parts` of the process's file descriptors.
     pub(super) fn part_of_files(parts: u64) -> Arc<Self> {
         Self::new(
             usize::try_from(files() / parts).unwrap_or(usize::MAX).clamp(1, Semaphore::MAX_PERMITS),
         )
     }
 
-    /// The next connection for which there is a place. May be dropped and called again.
+    /// Accepts the next connection that gets a slot. Cancel-safe.
     pub(super) async fn accept(
         self: &Arc<Self>,
         tcp: &TcpListener,
-    ) -> io::Result<(TcpStream, SocketAddr, Place)> {
+    ) -> io::Result<(TcpStream, SocketAddr, ConnectionSlot)> {
         loop {
             let permit = self.permit().await;
             let (connection, address) = tcp.accept().await?;
-            if let Some(place) = self.take(permit, address.ip()) {
-                return Ok((connection, address, place));
+            if let Some(slot) = self.take(permit, address.ip()) {
+                return Ok((connection, address, slot));
             }
             tracing::info!(peer.address = %address, "connection refused: too many are open from this address");
         }
@@ -69,8 +69,12 @@ impl Places {
         Arc::clone(&self.free).acquire_owned().await.expect("the semaphore is never closed")
     }
 
-    /// None when the address has its share. This computer itself may take all.
-    fn take(self: &Arc<Self>, permit: OwnedSemaphorePermit, address: IpAddr) -> Option<Place> {
+    /// `None` if the address has used its share. Loopback is exempt.
+    fn take(
+        self: &Arc<Self>,
+        permit: OwnedSemaphorePermit,
+        address: IpAddr,
+    ) -> Option<ConnectionSlot> {
         let network = network_of(address);
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let count = taken.entry(network).or_default();
@@ -78,13 +82,13 @@ impl Places {
             return None;
         }
         *count += 1;
-        Some(Place { places: Arc::clone(self), network, _permit: permit })
+        Some(ConnectionSlot { slots: Arc::clone(self), network, _permit: permit })
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut taken = self.places.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.slots.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let count = taken.entry(self.network).or_default();
         *count -= 1;
         if *count == 0 {
@@ -93,7 +97,7 @@ impl Drop for Place {
     }
 }
 
-/// Whose an address is, for limits. Who has one address of IPv6 has a whole /64.
+/// The key of an address for limits. An IPv6 client controls a whole /64.
 #[must_use]
 pub fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
@@ -105,7 +109,7 @@ pub fn network_of(address: IpAddr) -> IpAddr {
     }
 }
 
-/// How many files the process may have open. Shells and containers begin with few, and let it have more.
+/// Raises the soft limit on open files, which is low in shells and containers, and returns it.
 fn files() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let now = current.unwrap_or(FILES);
@@ -119,8 +123,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_network_leaves_places_to_others() {
-        let eight = Places::new(8);
+    async fn limits_connections_per_network() {
+        let eight = ConnectionLimit::new(8);
         let take = async |address: &str| eight.take(eight.permit().await, address.parse().unwrap());
         let held = [take("2001:db8::1").await, take("2001:db8::2").await];
         assert!(held.iter().all(Option::is_some));

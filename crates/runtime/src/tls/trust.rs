@@ -1,5 +1,4 @@
-//! What TLS asks in every handshake: who we are, and whether the other side is believed. Answered from the files as they
-//! are now.
+//! rustls certificate resolvers and verifiers that use the current files in each handshake.
 
 use std::sync::Arc;
 
@@ -18,7 +17,7 @@ use rustls::{
 
 use super::files::{Files, Fingerprint};
 
-/// Signatures of handshakes are checked in the same way whoever made them; the traits of both sides ask for it.
+/// The handshake signature checks that the client and server verifier traits both require.
 macro_rules! signatures_by_ring {
     () => {
         fn verify_tls12_signature(
@@ -94,11 +93,11 @@ impl ResolvesServerCert for Own {
     }
 }
 
-/// Which servers are believed.
+/// Verifies server certificates.
 #[derive(Debug, Clone)]
 pub(super) struct Servers {
     files: Arc<Files>,
-    /// Who judges those that our authorities do not know.
+    /// The fallback for servers that the cluster's CAs did not sign.
     others: Option<Arc<dyn ServerCertVerifier>>,
 }
 
@@ -152,7 +151,7 @@ impl ServerCertVerifier for Servers {
     signatures_by_ring!();
 }
 
-/// Believes the authority with a fingerprint, whose certificate the server must have sent, and no other.
+/// A verifier that trusts only the CA with this fingerprint, which must be in the server's chain.
 fn pinned_authority(
     pinned: Fingerprint,
     sent: &[CertificateDer<'_>],
@@ -169,7 +168,8 @@ fn pinned_authority(
         .map_err(|_| unknown())
 }
 
-/// Which callers are believed. Those without a certificate are let in as nobody: what nobody may do is said elsewhere.
+/// Verifies client certificates. Clients without one connect anonymously; authorization happens
+/// later.
 #[derive(Debug)]
 pub(super) struct Callers(pub(super) Arc<Files>);
 
