@@ -1,4 +1,4 @@
-//! Finds out who calls, and holds callers to the table and to the limits.
+//! Authenticates callers, and enforces permissions and rate limits.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
@@ -13,25 +13,25 @@ use crate::refusal::{Refusal, Refused};
 use crate::table::Need;
 use crate::{Identity, RateLimits, Role, RuleSource, SiteRules, TokenEntry, Tokens, token_hash};
 
-/// Longest name that a caller gives itself; what is beyond is cut off.
+/// Self-declared names are truncated to this length.
 const NAME_CHARACTERS_MAX: usize = 255;
 
 /// The longest delay of a call that must also work without a quorum.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Who calls.
+/// The caller of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Who {
-    /// Where nobody is asked who they are: the name that the caller gave itself, which proves nothing.
+    /// Authentication is off. Holds the caller's self-declared, unverified name.
     Unasked(String),
-    /// Somebody who showed nothing.
+    /// The caller presented no credentials.
     Nobody,
-    /// Somebody who proved it.
+    /// An authenticated caller.
     Known(Identity),
 }
 
 impl Who {
-    /// As history has it.
+    /// The actor's name in the event history.
     #[must_use]
     pub fn actor(&self) -> String {
         match self {
@@ -41,7 +41,7 @@ impl Who {
         }
     }
 
-    /// Whose nodes the caller is held to; none for those who see all.
+    /// The project to whose nodes the caller is restricted, if any.
     #[must_use]
     pub fn project(&self) -> Option<&str> {
         match self {
@@ -61,7 +61,7 @@ impl SiteToken {
     /// `None` for an identity provider's token.
     #[must_use]
     pub fn new(token: &str) -> Option<Self> {
-        (!Provider::could_be(token)).then(|| Self(token.to_owned()))
+        (!Provider::is_jwt(token)).then(|| Self(token.to_owned()))
     }
 
     /// The token's SHA-256, in hexadecimal.
@@ -77,11 +77,11 @@ impl std::fmt::Debug for SiteToken {
     }
 }
 
-/// Finds out who calls, what they may do, and how much. Clones are alike.
+/// Authenticates, authorizes and rate-limits callers. Clones share their state.
 #[derive(Debug, Clone)]
 pub struct Guard {
-    /// False where everybody may do everything: without TLS nobody could prove anything.
-    asks: bool,
+    /// Whether authentication is on. Without TLS it is off, and every call is allowed.
+    authenticates: bool,
     tokens: Option<Arc<Tokens>>,
     provider: Option<Arc<Provider>>,
     limits: Arc<Limits>,
@@ -91,12 +91,12 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Lets everybody do everything, and believes what they say of themselves.
+    /// A guard that allows every call, and accepts self-declared names.
     #[must_use]
     pub fn open() -> Self {
         let limits = Arc::new(Limits::new(RateLimits::default()));
         Self {
-            asks: false,
+            authenticates: false,
             tokens: None,
             provider: None,
             limits,
@@ -106,14 +106,15 @@ impl Guard {
         }
     }
 
-    /// Holds callers to the table: by their certificates, by `tokens` if there are any, and by those of an identity `provider`.
+    /// A guard that enforces permissions. Callers authenticate by certificate, by one of `tokens`,
+    /// or by a token of the identity `provider`.
     #[must_use]
     pub fn holding(tokens: Option<Tokens>, provider: Option<Provider>) -> Self {
         let (tokens, provider) = (tokens.map(Arc::new), provider.map(Arc::new));
-        Self { asks: true, tokens, provider, ..Self::open() }
+        Self { authenticates: true, tokens, provider, ..Self::open() }
     }
 
-    /// The same, for so much at once.
+    /// Sets the rate limits.
     #[must_use]
     pub fn limited(self, limits: RateLimits) -> Self {
         Self { limits: Arc::new(Limits::new(limits)), ..self }
@@ -135,11 +136,12 @@ impl Guard {
     /// # Errors
     /// The source's failure, if the call changes something. Any other call gets the known rules.
     pub async fn refresh(&self, token: Option<&str>, need: Option<Need>) -> Result<(), Failure> {
-        let Some(source) = self.source.get().filter(|_| self.asks && token.is_some()) else {
+        let Some(source) = self.source.get().filter(|_| self.authenticates && token.is_some())
+        else {
             return Ok(());
         };
         let is_change = need.is_some_and(|need| {
-            need.is_for_people_alone()
+            need.is_user_only()
                 && matches!(need, Need::One { roles, .. } if !roles.contains(&Role::Reader))
         });
         if is_change {
@@ -161,28 +163,29 @@ impl Guard {
         self.tokens.as_deref().map(Tokens::list).unwrap_or_default()
     }
 
-    /// The identity provider whose tokens are believed.
+    /// The trusted identity provider.
     #[must_use]
     pub fn provider(&self) -> Option<&Provider> {
         self.provider.as_deref()
     }
 
-    /// Whether it matters what a call takes.
-    pub(crate) fn looks_up(&self) -> bool {
-        self.asks || self.limits.count_requests()
+    /// Whether authorization or rate limiting needs a call's permission.
+    pub(crate) fn needs_permission(&self) -> bool {
+        self.authenticates || self.limits.count_requests()
     }
 
-    /// What was refused so far.
+    /// The counters of refused calls.
     #[must_use]
     pub const fn refused(&self) -> &Refused {
         &self.refused
     }
 
-    /// Who calls: by the token, or else by the certificate. `named` is what they call themselves. An identity provider is waited
-    /// for when the token is signed with a key that it has not told yet.
+    /// Authenticates a caller by token, or else by certificate. `named` is its self-declared name.
+    /// Waits for the identity provider if the token's signing key is not cached.
     ///
     /// # Errors
-    /// [`Refusal::Unauthenticated`] when a token was shown that stands for nobody, [`Refusal::TooMany`] when that happens often.
+    /// [`Refusal::Unauthenticated`] for an invalid token, or [`Refusal::TooMany`] after repeated
+    /// failures.
     pub async fn who(
         &self,
         what: &str,
@@ -190,7 +193,7 @@ impl Guard {
         token: Option<&str>,
         named: Option<&str>,
     ) -> Result<Who, Refusal> {
-        if !self.asks {
+        if !self.authenticates {
             let name = named.filter(|name| !name.is_empty()).unwrap_or("anonymous");
             return Ok(Who::Unasked(name.chars().take(NAME_CHARACTERS_MAX).collect()));
         }
@@ -230,7 +233,7 @@ impl Guard {
             return Ok(identity);
         }
         match &self.provider {
-            Some(provider) if Provider::could_be(token) => provider.identity(token).await,
+            Some(provider) if Provider::is_jwt(token) => provider.identity(token).await,
             _ => Err("the token is not in this service's token_file or the ledger, or has expired"
                 .to_owned()),
         }
@@ -238,23 +241,23 @@ impl Guard {
 
     /// Whether a token that was accepted has since been revoked, removed from its file, or expired.
     pub async fn has_ended(&self, token: &SiteToken) -> bool {
-        self.asks && self.holder(&token.0).await.is_err()
+        self.authenticates && self.holder(&token.0).await.is_err()
     }
 
-    /// Counts a sign-in that has failed, or one that may, before a password is looked at.
+    /// Counts a failed sign-in, or an attempt whose password is yet to be checked.
     ///
     /// # Errors
-    /// [`Refusal::TooMany`], which was counted, when there were too many from there.
+    /// [`Refusal::TooMany`], already recorded, if the address has exceeded its limit.
     pub fn attempt(&self, what: &str, address: Option<SocketAddr>) -> Result<(), Refusal> {
         let counted = self.limits.sign_in(what, address.map(|address| address.ip()));
         counted.inspect_err(|refusal| self.refused.note(refusal, address))
     }
 
-    /// Whether they may, now: what a call needs is in the table; none is held by nobody. Who was not asked who they are may do
-    /// everything.
+    /// Rate-limits and authorizes a call. A call without a permission is denied, unless
+    /// authentication is off.
     ///
     /// # Errors
-    /// [`Refusal`], which was counted and logged.
+    /// A [`Refusal`], already recorded.
     pub fn check(
         &self,
         who: &Who,
@@ -267,7 +270,7 @@ impl Guard {
         checked.inspect_err(|refusal| self.refused.note(refusal, address))
     }
 
-    /// Notes a refusal that was found later, when it was known which node is meant.
+    /// Records a refusal that a handler made after resolving the node.
     pub fn note(&self, refusal: &Refusal) {
         self.refused.note(refusal, None);
     }

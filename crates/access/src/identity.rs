@@ -1,12 +1,12 @@
-//! Who somebody is: a role and a name, as a certificate or a line of the token file has it.
+//! A caller's role and name, from a certificate or the token file.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// How the URI begins by which a certificate says what its holder is.
+/// The prefix of the identity URI in a certificate.
 const SCHEME: &str = "bessemer://";
 
-/// Longest name of anybody, as long as an actor in the history may be.
+/// A name must fit the actor field of an event.
 const NAME_BYTES_MAX: usize = 200;
 
 /// The role of a reader who also gets events as they are stored, and can therefore verify them.
@@ -15,27 +15,26 @@ const NAME_BYTES_MAX: usize = 200;
 /// whose name is qualified as `auditor/NAME`, which no other name can be.
 pub const AUDITOR: &str = "auditor";
 
-/// What somebody is here for.
+/// The role of a user or service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
-    /// A person who may do everything.
+    /// A user with full access.
     Admin,
-    /// A person who works with nodes and images, and leaves the cluster as it is.
+    /// A user who manages nodes and images, but not the cluster.
     Operator,
-    /// A person, or a program, who looks and changes nothing.
+    /// A user or program with read-only access.
     Reader,
-    /// A member of the API: speaks Raft with the others, and passes on what people want of image caches.
+    /// An API member: runs Raft, and relays users' requests to image caches.
     Member,
     /// A conductor: claims nodes and reports.
     Conductor,
     /// An image cache: copies images from its peers.
     ImageCache,
-    /// An agent: speaks for the node that its token is bound to.
+    /// An agent: acts for the node that its token is bound to.
     Agent,
 }
 
 impl Role {
-    /// All of them.
     pub const ALL: [Self; 7] = [
         Self::Admin,
         Self::Operator,
@@ -46,7 +45,7 @@ impl Role {
         Self::Agent,
     ];
 
-    /// As it is written.
+    /// The name in certificates and token files.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -60,7 +59,7 @@ impl Role {
         }
     }
 
-    /// Whether it is a person's, who may come with a token.
+    /// Whether this is a user role, which may authenticate by token.
     #[must_use]
     pub const fn is_of_a_person(self) -> bool {
         matches!(self, Self::Admin | Self::Operator | Self::Reader)
@@ -73,13 +72,12 @@ impl fmt::Display for Role {
     }
 }
 
-/// Something that is no identity.
+/// An invalid role, name, project or identity URI.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{given}` {reason}")]
 pub struct InvalidIdentity {
-    /// As it was given.
     pub given: String,
-    /// What is wrong with it; reads on from it.
+    /// The rest of the message, after the value.
     pub reason: &'static str,
 }
 
@@ -94,22 +92,22 @@ impl FromStr for Role {
     }
 }
 
-/// Who somebody is.
+/// An authenticated user or service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// What it is here for.
     pub role: Role,
-    /// Its name, as the history tells it.
+    /// The name in the event history.
     pub name: String,
-    /// Of a person: whose nodes it sees, by their `owner` or `lessee`; all nodes without one.
+    /// Restricts a user to nodes with this `owner` or `lessee`. `None` allows all nodes.
     pub project: Option<String>,
 }
 
 impl Identity {
-    /// Somebody of that name.
+    /// Validates and creates an identity.
     ///
     /// # Errors
-    /// [`InvalidIdentity`] when the name or project is not of letters, digits, `-`, `_`, `.`, `@`, or a service has a project.
+    /// [`InvalidIdentity`] unless the name and project consist of letters, digits, `-`, `_`, `.`
+    /// and `@`, or if a service has a project.
     pub fn try_new(role: Role, name: &str, project: Option<&str>) -> Result<Self, InvalidIdentity> {
         for text in [Some(name), project].into_iter().flatten() {
             let is_plain =
@@ -164,8 +162,8 @@ impl Identity {
         }
     }
 
-    /// A person as an identity provider names them. The name never goes into a certificate, so it may have any letters, and what
-    /// else an e-mail address can have. `/` is reserved for services.
+    /// A user of an identity provider. The name never goes into a certificate, so it may have any
+    /// letters and the punctuation of e-mail addresses. `/` is reserved for services.
     pub(crate) fn of_provider(
         role: Role,
         name: &str,
@@ -187,7 +185,7 @@ impl Identity {
         Ok(Self { name: name.to_owned(), ..Self::try_new(role, "-", project)? })
     }
 
-    /// As a certificate has it: `bessemer://operator/bob?project=team-a`.
+    /// The URI for a certificate, such as `bessemer://operator/bob?project=team-a`.
     #[must_use]
     pub fn uri(&self) -> String {
         let (role, name) = self.role_and_name();
@@ -197,7 +195,7 @@ impl Identity {
         }
     }
 
-    /// The one that a certificate's URIs tell; none when there is not exactly one of ours.
+    /// The identity in a certificate's URIs; `None` unless exactly one has the `bessemer` scheme.
     #[must_use]
     pub fn of_uris(uris: &[String]) -> Option<Self> {
         let mut ours = uris.iter().filter(|uri| uri.starts_with(SCHEME));
@@ -207,7 +205,7 @@ impl Identity {
         }
     }
 
-    /// As history has it: people by their names, services with what they are.
+    /// The actor in the event history: `NAME` for a user, and `ROLE/NAME` for a service.
     #[must_use]
     pub fn actor(&self) -> String {
         if self.role.is_of_a_person() {
@@ -232,7 +230,7 @@ impl fmt::Display for Identity {
 impl FromStr for Identity {
     type Err = InvalidIdentity;
 
-    /// From what [`Self::uri`] writes.
+    /// Parses the output of [`Self::uri`].
     fn from_str(uri: &str) -> Result<Self, InvalidIdentity> {
         let wrong = || InvalidIdentity {
             given: uri.to_owned(),
@@ -253,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_uri_says_who_somebody_is_and_nothing_else_does() {
+    fn parses_only_valid_identity_uris() {
         for uri in [
             "bessemer://admin/alice",
             "bessemer://operator/bob?project=team-a",
@@ -283,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_with_two_identities_has_none() {
+    fn rejects_certificate_with_two_identities() {
         let uris = |uris: &[&str]| uris.iter().map(|uri| (*uri).to_owned()).collect::<Vec<_>>();
         let one = uris(&["spiffe://x/y", "bessemer://admin/alice"]);
         assert_eq!(Identity::of_uris(&one).unwrap().actor(), "alice");
@@ -292,14 +290,14 @@ mod tests {
     }
 
     #[test]
-    fn no_person_has_the_name_of_a_service_in_history() {
+    fn actor_names_of_users_and_services_differ() {
         let service = "bessemer://conductor/c1".parse::<Identity>().unwrap().actor();
         assert_eq!(service, "conductor/c1");
         Identity::try_new(Role::Admin, &service, None).unwrap_err();
     }
 
     #[test]
-    fn a_provider_may_name_people_as_they_are_called() {
+    fn accepts_wider_names_from_provider() {
         for name in [
             "sean.o'brien@example.org",
             "ann+ops@example.org",

@@ -1,4 +1,4 @@
-//! The guard in front of a gRPC server: every call passes it, whatever service it is for.
+//! A tower layer that applies the guard to every call of a gRPC server.
 
 use std::task::{Context, Poll};
 
@@ -15,13 +15,13 @@ use tower::{Layer, Service};
 
 use crate::{Guard, Refusal, SiteToken, Who, table};
 
-/// Name of the metadata by which callers name themselves where nobody asks who they are.
+/// The metadata key of the caller's self-declared name, used when authentication is off.
 const ACTOR_METADATA: &str = "x-bessemer-actor";
 
 /// Its response has the server's version, except for callers that have not authenticated.
 const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 
-/// Puts the guard in front of a gRPC server. What it lets through carries who calls, as [`Who`], in its extensions.
+/// Applies the guard to a gRPC server. Accepted requests get a [`Who`] extension.
 #[derive(Debug, Clone)]
 pub struct GuardLayer(pub Guard);
 
@@ -55,7 +55,7 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        // The one that said that it is ready takes the call.
+        // Call the instance that `poll_ready` was called on, and keep the clone.
         let next = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, next);
         let guard = self.guard.clone();
@@ -95,8 +95,8 @@ where
 
 async fn admitted(guard: &Guard, request: &Parts) -> Result<Who, Refusal> {
     let path = request.uri.path().trim_start_matches('/');
-    let need = guard.looks_up().then(|| table::rpc(path)).flatten();
-    // Anybody can make up a path, and what was refused stays among the metrics.
+    let need = guard.needs_permission().then(|| table::rpc(path)).flatten();
+    // Unknown paths share one metric label, or a client could create unbounded series.
     let what = if need.is_some() { path } else { "an RPC that is not served" };
     let peer = request.extensions.get::<Peer>();
     let token = text(&request.headers, AUTHORIZATION.as_str()).and_then(bearer);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_names_no_call_that_was_made_up() {
+    async fn refusal_omits_unknown_rpc_name() {
         let refused = async |path: &str| {
             let (parts, ()) = Request::get(path).body(()).unwrap().into_parts();
             let Err(Refusal::Unauthenticated { what, .. }) =

@@ -1,8 +1,8 @@
-//! Who may do what, and how much: identities of people and services, their tokens, ours and an identity provider's, one table of
-//! calls and roles, rate limits, and the guard that holds services to them.
+//! Access control: user and service identities, local and OIDC tokens, the permission table, rate
+//! limits, and the guard that enforces them.
 //!
-//! A caller is known by its certificate or by a token; what it says of itself counts for nothing. A call that the table does
-//! not hold is refused.
+//! A caller authenticates by certificate or token; a self-declared name grants nothing. A call that
+//! is missing from the table is denied.
 //!
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
 //! release; programs should use `bessemer-client` and `bessemer-proto`.

@@ -1,6 +1,6 @@
-//! How much is asked: requests by who asks, and sign-ins that fail by where they come from.
+//! Rate limits: requests by caller, and failed sign-ins by source address.
 //!
-//! Each process counts for itself.
+//! The limits are per process.
 
 use std::net::IpAddr;
 use std::num::NonZeroU32;
@@ -14,15 +14,15 @@ use serde::{Deserialize, Serialize};
 use crate::table::Need;
 use crate::{Refusal, Who};
 
-/// Sign-ins that may fail at once from one address, and how often another one may then. People mistype; a program that guesses
-/// is held up.
+/// The burst and refill interval of failed sign-ins from one address. They tolerate typos, and slow
+/// down guessing.
 const SIGN_INS: (NonZeroU32, Duration) =
     (NonZeroU32::new(10).expect("ten is not zero"), Duration::from_secs(5));
 
-/// Callers that have been quiet are forgotten whenever there are a multiple of so many.
+/// Idle callers are evicted whenever the number of callers is a multiple of this.
 const FORGET_EVERY: usize = 1024;
 
-/// The `[rate_limits]` table: what each caller may ask of one member.
+/// The `[rate_limits]` table: the limits for each caller at one member.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RateLimits {
@@ -32,7 +32,7 @@ pub struct RateLimits {
     pub services: Option<RateLimit>,
 }
 
-/// Requests of one caller.
+/// The request limit for one caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct RateLimit {
@@ -42,7 +42,7 @@ pub struct RateLimit {
     pub burst: NonZeroU32,
 }
 
-/// What callers have left.
+/// The state of the rate limiters.
 #[derive(Debug)]
 pub(crate) struct Limits {
     people: Option<Limiter>,
@@ -93,8 +93,9 @@ impl Limits {
     ) -> Result<(), Refusal> {
         let is_of_a_person = match who {
             Who::Known(identity) => identity.role.is_of_a_person(),
-            // Services call without being asked who they are, too: what is theirs as well is not counted as a person's.
-            Who::Unasked(_) | Who::Nobody => need.is_some_and(Need::is_for_people_alone),
+            // An unauthenticated caller may be a service, so only user-only calls count as a
+            // user's.
+            Who::Unasked(_) | Who::Nobody => need.is_some_and(Need::is_user_only),
         };
         let limiter = if is_of_a_person { &self.people } else { &self.services };
         let Some(limiter) = limiter else { return Ok(()) };
@@ -104,7 +105,7 @@ impl Limits {
         }
     }
 
-    /// Counts a sign-in that has failed, or that may: before what is slow to check is checked.
+    /// Counts a failed sign-in, or an attempt before its expensive check.
     pub(crate) fn sign_in(&self, what: &str, address: Option<IpAddr>) -> Result<(), Refusal> {
         self.sign_ins.take(origin(address), what)
     }
@@ -112,7 +113,7 @@ impl Limits {
 
 #[derive(Debug)]
 struct Limiter {
-    /// For the message.
+    /// Describes the limit in error messages.
     allowed: String,
     callers: DefaultKeyedRateLimiter<String>,
 }
@@ -132,7 +133,7 @@ impl Limiter {
     }
 }
 
-/// Where a call comes from.
+/// The limiter's key for a source address.
 fn origin(address: Option<IpAddr>) -> String {
     match address.map(network_of) {
         None => "an unknown address".to_owned(),
@@ -157,7 +158,7 @@ mod tests {
         Who::Known(uri.parse().unwrap())
     }
 
-    /// How many of 20 calls come through.
+    /// The number of accepted calls out of 20.
     fn through(limits: &Limits, who: &Who, call: &str, address: Option<IpAddr>) -> usize {
         let call = format!("bessemer.v1.{call}");
         let calls = (0..20).filter(|_| limits.request(who, &call, rpc(&call), address).is_ok());
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn each_person_has_a_burst_of_their_own_and_services_have_no_limit() {
+    fn limits_each_user_separately_and_not_services() {
         let limits = Limits::new(RateLimits { people: limit(1, 5), services: None });
         let list = "NodeService/ListNodes";
         assert_eq!(through(&limits, &known("bessemer://reader/rita"), list, ADDRESS), 5);
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nobody_is_asked_addresses_are_counted_for_what_people_do() {
+    fn limits_user_calls_by_address_without_authentication() {
         let limits = Limits::new(RateLimits { people: limit(1, 5), services: None });
         let somebody = |name: &str| Who::Unasked(name.to_owned());
         let list = "NodeService/ListNodes";
@@ -194,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_names_the_limit_and_when_to_come_back() {
+    fn refusal_has_limit_and_retry_delay() {
         let limits = Limits::new(RateLimits { people: limit(2, 1), services: None });
         let ask = || limits.request(&known("bessemer://admin/ada"), "x", None, None);
         ask().unwrap();
@@ -212,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn sign_ins_that_fail_are_limited_by_where_they_come_from() {
+    fn limits_failed_sign_ins_by_address() {
         let limits = Limits::new(RateLimits::default());
         assert!(!limits.count_requests());
         let failed = |address: &str| {

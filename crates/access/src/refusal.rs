@@ -1,4 +1,4 @@
-//! What is refused: told to the caller, counted, and written down.
+//! Refused calls: their errors, metrics and audit log.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,34 +12,26 @@ use prometheus_client::registry::Registry;
 /// Why a call was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Nobody is known to be calling.
+    /// The caller has no valid credentials.
     #[error("{what} requires authentication: {why}; present a client certificate or a token")]
-    Unauthenticated {
-        /// What was called.
-        what: String,
-        /// Why the caller is not known.
-        why: String,
-    },
-    /// The caller is known and may not.
+    Unauthenticated { what: String, why: String },
+    /// The caller is authenticated, but lacks permission.
     #[error("{who} may not call {what}: it requires {needed}")]
     Denied {
-        /// Who called.
         who: String,
-        /// What was called.
         what: String,
-        /// What would have been needed.
+        /// The required role or scope.
         needed: String,
     },
-    /// The caller asks too much at once.
+    /// The caller has exceeded a rate limit.
     #[error("too many requests from {who}: {allowed}; retry in {:.1} s", retry_after.as_secs_f64())]
     TooMany {
-        /// Who called, or from where.
+        /// The caller's identity or address.
         who: String,
-        /// What was called.
         what: String,
         /// The limit.
         allowed: String,
-        /// When the next call would come through.
+        /// The time until the next call would be accepted.
         retry_after: Duration,
     },
 }
@@ -68,7 +60,7 @@ struct Labels {
 }
 
 impl Refused {
-    /// Makes the count known to monitoring, as `access_refused_total`.
+    /// Registers the counter as `access_refused_total`.
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
             "access_refused",
@@ -85,7 +77,7 @@ impl Refused {
             Refusal::TooMany { who, what, .. } => (what, "rate_limited", who.as_str()),
         };
         self.0.get_or_create(&Labels { call: call.clone(), reason }).inc();
-        // Who asks too much is not to fill the disk, too.
+        // Not logged, so that a flood of requests cannot fill the disk.
         if matches!(refusal, Refusal::TooMany { .. }) {
             return;
         }

@@ -8,24 +8,23 @@ use bessemer_proto::v1::Permission;
 pub use self::released::{DASHBOARD_ROUTES, REST_ROUTES};
 use crate::Role;
 
-/// What a call takes.
+/// The permission that a call requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Need {
-    /// Nothing: anybody who reaches the service.
+    /// The call is public.
     Nothing,
-    /// One of the roles.
+    /// The caller must have one of `roles`.
     One {
-        /// Which.
         roles: &'static [Role],
-        /// Whether people who are held to a project may, for the project's nodes; whose nodes those are is looked at by who
-        /// answers.
+        /// Whether users who are restricted to a project may call. The handler then checks that the
+        /// nodes belong to the project.
         by_project: bool,
     },
 }
 
 impl Need {
-    /// Whether no service has a use for the call.
-    pub(crate) fn is_for_people_alone(self) -> bool {
+    /// Whether only user roles have this permission.
+    pub(crate) fn is_user_only(self) -> bool {
         match self {
             Self::Nothing => false,
             Self::One { roles, .. } => roles.iter().all(|role| role.is_of_a_person()),
@@ -91,7 +90,7 @@ pub const RPCS: &[(&str, Need)] = &{
     rows
 };
 
-/// What an RPC takes, named `package.Service/Method`.
+/// The permission of an RPC, named `package.Service/Method`.
 #[must_use]
 pub fn rpc(what: &str) -> Option<Need> {
     RPCS.iter().find(|(name, _)| *name == what).map(|(_, need)| *need)
@@ -116,9 +115,9 @@ mod tests {
 
     use super::*;
 
-    /// From the descriptors that the servers are generated from: an RPC that is new is missed here.
+    /// Compares with the servers' descriptors, so that a new RPC without an entry fails.
     #[test]
-    fn the_table_holds_every_rpc_and_no_other() {
+    fn table_matches_served_rpcs() {
         let files = prost_types::FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).unwrap();
         let mut defined = BTreeSet::new();
         for file in files.file {
@@ -140,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn services_have_no_more_than_their_job() {
+    fn service_roles_have_least_privilege() {
         let of = |role: Role| -> BTreeSet<&str> {
             let may =
                 |need: &Need| matches!(need, Need::One { roles, .. } if roles.contains(&role));

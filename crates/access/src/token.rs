@@ -1,6 +1,6 @@
-//! Tokens of people and programs: the file that lists them by their hashes, and new ones.
+//! Bearer tokens: their generation, and the file that lists their hashes.
 //!
-//! A token is 32 random bytes, so its SHA-256 tells nothing of it, and needs neither salt nor slowness.
+//! A token is 32 random bytes, so plain SHA-256 is enough, without salt or key stretching.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -16,11 +16,11 @@ use crate::{AUDITOR, Identity, Role};
 
 const FORMAT: TextFormat = TextFormat { name: "bessemer-tokens", version: 1 };
 
-/// How a token begins, so that a scanner for leaked secrets knows it.
+/// Lets secret scanners recognize a leaked token.
 const PREFIX: &str = "bsm_";
 
-/// The file is looked at when a token is shown, but not more often than this.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The minimum interval between reloads of the file, which happen when a token is presented.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The holder of a token, and its expiry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,13 +58,12 @@ type Entries = HashMap<[u8; 32], TokenEntry>;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("token_file {} {reason}", path.display())]
 pub struct InvalidTokenFile {
-    /// Which.
     pub path: PathBuf,
-    /// All that is wrong with it; reads on from the path.
+    /// All problems, as the rest of the message after the path.
     pub reason: String,
 }
 
-/// The tokens of a file, read again when it changes; one that cannot be used is logged and what it said before kept.
+/// A token file that is reloaded when it changes. An invalid update is logged and ignored.
 #[derive(Debug)]
 pub struct Tokens {
     path: PathBuf,
@@ -74,7 +73,7 @@ pub struct Tokens {
 #[derive(Debug)]
 struct Held {
     text: String,
-    looked_at: Instant,
+    checked_at: Instant,
     entries: Arc<Entries>,
 }
 
@@ -89,11 +88,11 @@ impl Tokens {
         let text = bessemer_runtime::text::read(path)
             .map_err(|error| invalid(format!("cannot be read: {error}")))?;
         let entries = Arc::new(parse(&text).map_err(invalid)?);
-        let held = Held { text, looked_at: Instant::now(), entries };
+        let held = Held { text, checked_at: Instant::now(), entries };
         Ok(Self { path: path.to_owned(), held: Mutex::new(held) })
     }
 
-    /// Whom a token stands for now.
+    /// The identity of a known, unexpired token.
     pub(crate) fn identity(&self, token: &str) -> Option<Identity> {
         self.entries().get(&digest(token))?.holder_now()
     }
@@ -104,8 +103,8 @@ impl Tokens {
 
     fn entries(&self) -> Arc<Entries> {
         let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-        if held.looked_at.elapsed() >= LOOK_EVERY {
-            held.looked_at = Instant::now();
+        if held.checked_at.elapsed() >= RELOAD_INTERVAL {
+            held.checked_at = Instant::now();
             match bessemer_runtime::text::read(&self.path) {
                 Ok(text) if text == held.text => {}
                 Ok(text) => {
@@ -174,7 +173,7 @@ fn entry(line: &str) -> Result<([u8; 32], TokenEntry), String> {
                 .map_err(|_| "the value after `sha256:` is not 64 hexadecimal digits".to_owned())?;
             hash = Some(digest);
         } else {
-            // Not repeated: it may be a token, put here by mistake.
+            // Do not quote the word: it may be a token that was pasted by mistake.
             return Err(
                 "it holds a word that is not one of project=, expires= and sha256:".to_owned()
             );
@@ -185,10 +184,10 @@ fn entry(line: &str) -> Result<([u8; 32], TokenEntry), String> {
     Ok((hash, TokenEntry { identity, expires_unix_seconds }))
 }
 
-/// A token that nobody knows yet.
+/// A newly generated token.
 #[derive(Clone)]
 pub struct NewToken {
-    /// What its holder shows. Not kept anywhere.
+    /// The secret that the holder presents. It is never stored.
     pub token: String,
     /// The line for the token file.
     pub line: String,
@@ -201,7 +200,7 @@ impl std::fmt::Debug for NewToken {
 }
 
 impl NewToken {
-    /// Makes one of 32 `random` bytes, for a person or program. None for the role of a service.
+    /// Creates a token from 32 `random` bytes; `None` for a service role.
     #[must_use]
     pub fn issue(
         identity: &Identity,
@@ -235,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_stands_for_whom_its_line_says() {
+    fn resolves_token_to_its_identity() {
         let (good, old) = (issue(Role::Operator, None, 1), issue(Role::Reader, Some(1), 2));
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), format!("# people\n\n{}\n{}\n", good.line, old.line)).unwrap();
@@ -250,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_wrong_is_named_and_no_secret_repeated() {
+    fn reports_all_errors_without_quoting_secrets() {
         let text =
             "bob\nbob root sha256:00\nbob reader\nbob reader bsm_secret\nbob conductor sha256:00\n";
         let error = parse(text).unwrap_err();

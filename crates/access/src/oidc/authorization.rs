@@ -1,5 +1,5 @@
-//! The way of a browser to the provider, where its person signs in, and back with a code that is good for one token: the
-//! authorization code flow (OpenID Connect Core 1.0, 3.1) with a proof that code and token go to the same hands (PKCE, RFC 7636).
+//! Browser sign-in: the authorization code flow (OpenID Connect Core 1.0, 3.1) with PKCE (RFC
+//! 7636).
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD as BASE64};
@@ -16,18 +16,18 @@ use super::{Config, InvalidOidc, Provider};
 const FORM_ESCAPED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'*').remove(b'~');
 
-/// What a browser is sent away with.
+/// An authorization request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Authorization {
-    /// The provider's page, with what it needs to know.
+    /// The URL to redirect the browser to.
     pub url: String,
-    /// What the browser brings back: by it a code is known to be an answer, and to whom.
+    /// The `state` parameter, which ties the callback to this request.
     pub state: String,
-    /// What the code is no use without. The provider has only its hash.
+    /// The PKCE verifier, which is needed to redeem the code. The request has only its hash.
     pub verifier: String,
 }
 
-/// A token, or why there is none (RFC 6749, 5).
+/// A response of the token endpoint (RFC 6749, 5).
 #[derive(Debug, Deserialize)]
 struct Answer {
     id_token: Option<String>,
@@ -36,17 +36,17 @@ struct Answer {
 }
 
 impl Provider {
-    /// Where it is, as people know it.
+    /// The provider's host name, for display.
     #[must_use]
     pub fn host(&self) -> String {
         let url = Url::parse(self.issuer.url()).ok();
         url.and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default()
     }
 
-    /// Where to send a browser whose person is to sign in, and come back to `redirect_uri`.
+    /// Starts a sign-in that returns to `redirect_uri`.
     ///
     /// # Errors
-    /// Why nobody can sign in there now, for that person to read.
+    /// A message for the user if sign-in is unavailable.
     pub async fn authorize(&self, redirect_uri: &str) -> Result<Authorization, String> {
         let issuer = self.issuer.url();
         let discovered = self.discovered().await?;
@@ -67,10 +67,11 @@ impl Provider {
         Ok(Authorization { url: url.into(), state, verifier })
     }
 
-    /// The token for a code that a browser brought back. Whom it stands for is not looked at here.
+    /// Exchanges an authorization code for an ID token. The caller must still authenticate the
+    /// token.
     ///
     /// # Errors
-    /// Why the provider gives none, for the person to read.
+    /// A message for the user if the exchange fails.
     pub async fn redeem(
         &self,
         code: &str,
@@ -102,10 +103,10 @@ impl Provider {
     }
 }
 
-/// The header by which a client with a secret shows that it is that client (RFC 6749, 2.3.1).
+/// The header that authenticates a confidential client (RFC 6749, 2.3.1).
 ///
 /// # Errors
-/// [`InvalidOidc`] when the secret cannot be read.
+/// [`InvalidOidc`] if the secret cannot be read.
 pub(super) fn credentials(config: &Config) -> Result<Option<HeaderValue>, InvalidOidc> {
     let Some(path) = &config.client_secret_file else { return Ok(None) };
     let invalid = |reason: String| InvalidOidc {
@@ -138,7 +139,7 @@ pub(super) fn unverified_part(token: &str, index: usize) -> serde_json::Value {
     bytes.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default()
 }
 
-/// 256 random bits, in letters that may stand in a URL and in a cookie.
+/// 256 random bits, encoded for use in URLs and cookies.
 fn secret() -> String {
     BASE64.encode(bessemer_random::bytes::<32>())
 }

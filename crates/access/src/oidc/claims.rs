@@ -1,4 +1,4 @@
-//! What a token says of its holder: the name, and by the groups the role.
+//! Maps a token's claims to a name and a role.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{Config, InvalidOidc};
 use crate::{AUDITOR, Identity, Role};
 
-/// Where in a token things are said, and what groups mean here.
+/// The configured claim names, and the role of each group.
 #[derive(Debug)]
 pub(super) struct Claims {
     name: String,
@@ -58,14 +58,14 @@ impl Claims {
         })
     }
 
-    /// Who that is here.
+    /// The identity for a token's claims.
     pub(super) fn identity(&self, claims: &Value) -> Result<Identity, String> {
         let name = texts(claims, &self.name);
         let [name] = name.as_slice() else {
             return Err(format!("the token has no name in `{}`, the name_claim", self.name));
         };
         let groups = texts(claims, &self.groups);
-        // Roles are in order, from the one that may most.
+        // Roles sort from most to least privileged.
         let role =
             groups.iter().filter_map(|group| self.roles.get(*group)).min().ok_or_else(|| {
                 let advice = if claims["_claim_names"].get(&self.groups).is_some() {
@@ -103,7 +103,8 @@ impl Claims {
     }
 }
 
-/// The texts of a claim, which may be one or a list; none where it is missing. A name that begins with a slash is a JSON pointer.
+/// The values of a string or list claim; empty if it is missing. A name that begins with a slash is
+/// a JSON pointer.
 fn texts<'a>(claims: &'a Value, name: &str) -> Vec<&'a str> {
     let claim = if name.starts_with('/') { claims.pointer(name) } else { claims.get(name) };
     match claim {
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_make_the_role_that_may_most() {
+    fn selects_most_privileged_role() {
         let roles =
             [("metal", "operator"), ("all", "reader"), ("root", "admin"), ("audit", "auditor")];
         let plain = Claims::new(&config(None, &roles)).unwrap();
@@ -178,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn only_names_that_history_can_tell_are_taken() {
+    fn rejects_invalid_actor_names() {
         let claims = Claims::new(&config(None, &[("all", "reader")])).unwrap();
         for name in
             [json!(null), json!(""), json!("a\nb"), json!("conductor/c1"), json!(["a", "b"])]
@@ -199,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn roles_are_those_of_people() {
+    fn accepts_only_user_roles() {
         for roles in [&[] as &[_], &[("metal", "root")], &[("metal", "conductor")]] {
             assert_eq!(Claims::new(&config(None, roles)).unwrap_err().field, "roles");
         }

@@ -1,4 +1,4 @@
-//! The provider as it is reached: over TLS, and by what its discovery document says (OpenID Connect Discovery 1.0).
+//! The HTTPS client for a provider, with discovery (OpenID Connect Discovery 1.0).
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -12,24 +12,21 @@ use serde::de::DeserializeOwned;
 
 use super::InvalidOidc;
 
-/// How long an answer of it may take.
+/// The timeout of a request to the provider.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
-/// One provider.
 #[derive(Debug, Clone)]
 pub(super) struct Issuer {
     http: Client,
     url: String,
 }
 
-/// What discovery tells; of it, what is needed here.
+/// The fields of the discovery document that are used.
 #[derive(Debug, Deserialize)]
 pub(super) struct Discovered {
     issuer: String,
     jwks_uri: String,
-    /// Where browsers are sent to.
     pub(super) authorization_endpoint: Option<String>,
-    /// Where their codes are exchanged for tokens.
     pub(super) token_endpoint: Option<String>,
 }
 
@@ -94,7 +91,7 @@ impl Issuer {
         read(self.http.get(discovered.jwks_uri)).await
     }
 
-    /// Sends a form; the answer says itself whether it is a refusal.
+    /// Posts a form. The body is parsed for any status, because it describes errors too.
     pub(super) async fn post<T: DeserializeOwned>(
         &self,
         url: &str,
@@ -106,25 +103,28 @@ impl Issuer {
             Some(credentials) => request.header(AUTHORIZATION, credentials),
             None => request,
         };
-        body(request.send().await.map_err(|error| told(&error))?).await
+        body(request.send().await.map_err(|error| with_source(&error))?).await
     }
 }
 
 async fn read<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String> {
-    let answer =
-        request.send().await.and_then(Response::error_for_status).map_err(|error| told(&error))?;
+    let answer = request
+        .send()
+        .await
+        .and_then(Response::error_for_status)
+        .map_err(|error| with_source(&error))?;
     body(answer).await
 }
 
 async fn body<T: DeserializeOwned>(answer: Response) -> Result<T, String> {
     let (url, status) = (answer.url().clone(), answer.status());
-    let body = answer.bytes().await.map_err(|error| told(&error))?;
+    let body = answer.bytes().await.map_err(|error| with_source(&error))?;
     serde_json::from_slice(&body)
         .map_err(|error| format!("{url} returned an unexpected response ({status}): {error}"))
 }
 
-/// An error with what it came from, which it does not tell itself.
-fn told(error: &reqwest::Error) -> String {
+/// Formats an error with its source, which reqwest's `Display` omits.
+fn with_source(error: &reqwest::Error) -> String {
     let cause = std::error::Error::source(error).map(|cause| format!(": {cause}"));
     format!("{error}{}", cause.unwrap_or_default())
 }
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_not_taken_from_where_others_can_change_them() {
+    fn rejects_insecure_issuer_url() {
         bessemer_runtime::install_tls_provider();
         for issuer in [
             "https://id.example.org/realms/metal",

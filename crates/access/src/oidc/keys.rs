@@ -1,4 +1,4 @@
-//! The provider's keys: found by discovery, kept, and asked for again when a token names one that is not known.
+//! A cache of the provider's signing keys, refreshed when a token names an unknown key.
 
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
@@ -9,13 +9,13 @@ use tokio::sync::Mutex;
 
 use super::issuer::Issuer;
 
-/// The provider is not asked more often than this, however many tokens name keys that it never had.
-const ASK_EVERY: Duration = Duration::from_secs(5);
+/// The minimum interval between fetches, however many tokens name unknown keys.
+const FETCH_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Keys that are older are asked for again while they are used, so that one that was withdrawn ends.
+/// Older keys are refreshed in the background, so that a withdrawn key stops working.
 const OLD: Duration = Duration::from_secs(600);
 
-/// Keys are good for so long while the provider is away.
+/// The maximum age of cached keys while the provider is unreachable.
 const TOO_OLD: Duration = Duration::from_secs(24 * 3600);
 
 /// The keys of one provider.
@@ -26,8 +26,8 @@ pub(super) struct Keys(Arc<Inner>);
 struct Inner {
     issuer: Issuer,
     known: RwLock<Option<Known>>,
-    /// When it was asked last. Held while it is asked, so that only one does.
-    asked: Mutex<Option<Instant>>,
+    /// The time of the last fetch. The lock serializes fetches.
+    fetched_at: Mutex<Option<Instant>>,
 }
 
 #[derive(Debug, Clone)]
@@ -39,20 +39,20 @@ struct Known {
 #[derive(Debug)]
 struct Key {
     id: Option<String>,
-    /// Unset: any of its family.
+    /// `None` allows any algorithm of the key's family.
     algorithm: Option<Algorithm>,
     key: DecodingKey,
 }
 
 impl Keys {
     pub(super) fn new(issuer: Issuer) -> Self {
-        Self(Arc::new(Inner { issuer, known: RwLock::default(), asked: Mutex::default() }))
+        Self(Arc::new(Inner { issuer, known: RwLock::default(), fetched_at: Mutex::default() }))
     }
 
-    /// The key that a token names, or the only one that fits if it names none.
+    /// The key that a token names, or the only matching one if it names none.
     ///
     /// # Errors
-    /// Why there is none, for the caller to read.
+    /// A message for the client if there is no such key.
     pub(super) async fn find(
         &self,
         id: Option<&str>,
@@ -63,11 +63,11 @@ impl Keys {
         {
             if known.since.elapsed() > OLD {
                 let keys = self.clone();
-                tokio::spawn(async move { keys.ask().await });
+                tokio::spawn(async move { keys.fetch().await });
             }
             return Ok(key.clone());
         }
-        self.ask().await;
+        self.fetch().await;
         let issuer = self.0.issuer.url();
         let known = self.known().ok_or_else(|| {
             format!("{issuer} did not return its signing keys, so the token cannot be verified; see the member's log")
@@ -86,10 +86,10 @@ impl Keys {
         known.clone().filter(|known| known.since.elapsed() < TOO_OLD)
     }
 
-    /// Asks the provider, unless somebody has just done so.
-    async fn ask(&self) {
-        let mut asked = self.0.asked.lock().await;
-        if asked.is_some_and(|at| at.elapsed() < ASK_EVERY) {
+    /// Fetches the keys, unless that was done recently.
+    async fn fetch(&self) {
+        let mut fetched_at = self.0.fetched_at.lock().await;
+        if fetched_at.is_some_and(|at| at.elapsed() < FETCH_INTERVAL) {
             return;
         }
         let issuer = self.0.issuer.url();
@@ -106,12 +106,12 @@ impl Keys {
                 "cannot fetch the identity provider's keys; keeping the previous ones"
             ),
         }
-        *asked = Some(Instant::now());
+        *fetched_at = Some(Instant::now());
     }
 }
 
 impl Key {
-    /// None for one that signs nothing, or that is of a kind that is not known here.
+    /// `None` unless this is a public signing key of a supported type.
     fn new(jwk: &Jwk) -> Option<Self> {
         let common = &jwk.common;
         if common.public_key_use.as_ref().is_some_and(|it| *it != PublicKeyUse::Signature) {

@@ -1,7 +1,8 @@
-//! People who come with a token of an OpenID Connect provider: whether it is one, for us and of now, and whom it stands for.
+//! Authentication by OpenID Connect tokens: validates their signature, audience and lifetime, and
+//! maps them to identities.
 //!
-//! The provider is asked for its keys, and seldom: what it has signed is checked here. People with a browser can fetch their token
-//! there by signing in.
+//! Tokens are verified locally with the provider's cached keys. Browser users obtain a token by
+//! signing in at the provider.
 
 mod authorization;
 mod claims;
@@ -25,10 +26,10 @@ use self::issuer::{Discovered, Issuer};
 use self::keys::Keys;
 use crate::Identity;
 
-/// By how much the clocks of the provider and of this computer may differ.
+/// The tolerated clock skew between the provider and this host.
 const LEEWAY_SECONDS: u64 = 30;
 
-/// Signatures that only the provider can make. What is signed by a secret could be made by whoever checks it.
+/// Asymmetric algorithms only: with a shared secret, any verifier could forge tokens.
 const ALGORITHMS: [Algorithm; 9] = [
     Algorithm::ES256,
     Algorithm::ES384,
@@ -41,7 +42,7 @@ const ALGORITHMS: [Algorithm; 9] = [
     Algorithm::PS512,
 ];
 
-/// The `[oidc]` table: whose tokens are believed, and what they say of people.
+/// The `[oidc]` table: the trusted provider, and the mapping of its claims.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
@@ -92,30 +93,28 @@ fn default_name_claim() -> String {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("oidc.{field}{} {reason}", if value.is_empty() { String::new() } else { format!(" `{value}`") })]
 pub struct InvalidOidc {
-    /// Which field.
     pub field: &'static str,
-    /// What it holds.
     pub value: String,
-    /// What is wrong with it; reads on from the value.
+    /// The rest of the message, after the value.
     pub reason: String,
 }
 
-/// An OpenID Connect provider whose tokens are believed.
+/// A trusted OpenID Connect provider.
 #[derive(Debug)]
 pub struct Provider {
     issuer: Issuer,
     audience: String,
-    /// What proves to the provider that a code is shown by us.
+    /// The client's credentials for the code exchange.
     credentials: Option<HeaderValue>,
     scopes: String,
     claims: Claims,
     keys: Keys,
-    /// Where its pages are, once somebody needed them.
+    /// The discovery document, fetched on first use.
     discovered: OnceCell<Discovered>,
 }
 
 impl Provider {
-    /// The one that is configured. It is not asked for anything before somebody comes with a token.
+    /// Creates the provider without contacting it.
     ///
     /// # Errors
     /// [`InvalidOidc`] naming the field.
@@ -138,15 +137,15 @@ impl Provider {
         self.discovered.get_or_try_init(|| self.issuer.discover()).await
     }
 
-    /// Whether it may be a token of a provider's at all: three parts with dots between them.
-    pub(crate) fn could_be(token: &str) -> bool {
+    /// Whether the token has the shape of a JWT: three parts separated by dots.
+    pub(crate) fn is_jwt(token: &str) -> bool {
         token.split('.').count() == 3
     }
 
-    /// Whom a token stands for now.
+    /// Validates a token, and returns its identity.
     ///
     /// # Errors
-    /// Why for nobody, for the caller to read.
+    /// A message for the client if the token is rejected.
     pub(crate) async fn identity(&self, token: &str) -> Result<Identity, String> {
         let header = decode_header(token).map_err(|_| {
             match authorization::unverified_part(token, 0)["alg"].as_str() {

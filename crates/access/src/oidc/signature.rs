@@ -1,4 +1,4 @@
-//! Signatures of tokens, checked by ring, as those of certificates are.
+//! Verifies token signatures with ring, which also verifies certificates.
 
 use jsonwebtoken::crypto::{CryptoProvider, JwtSigner, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::{ErrorKind, Result};
@@ -11,14 +11,14 @@ use ring::signature::{
     UnparsedPublicKey, VerificationAlgorithm,
 };
 
-/// Has the library for tokens check their signatures here.
+/// Installs this module as the JWT library's crypto provider.
 pub(super) fn install() {
     static RING: CryptoProvider = CryptoProvider {
         signer_factory: no_signer,
         verifier_factory: verifier,
         key_utils: KeyUtils::new_unimplemented(),
     };
-    // Fails when it was done before.
+    // Fails only if a provider is already installed.
     RING.install_default().ok();
 }
 
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn signatures_of_each_kind_are_told_from_others() {
+    fn verifies_signatures_of_each_algorithm() {
         install();
         let samples: Vec<Sample> = serde_json::from_str(include_str!("signatures.json")).unwrap();
         assert_eq!(samples.len(), 5);
