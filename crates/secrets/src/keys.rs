@@ -1,4 +1,4 @@
-//! The keys, as their file has them now.
+//! Loads and reloads the key file.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -15,13 +15,13 @@ const FORMAT: TextFormat = TextFormat { name: "bessemer-keys", version: 1 };
 /// Bytes of a key of ChaCha20-Poly1305 (RFC 8439).
 const KEY_BYTES: usize = 32;
 
-/// The file is looked at when a secret is sealed or opened, but not more often than this, unless a key is missing.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The minimum interval between reloads, which happen on use. A missing key forces a reload.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Permissions of users who are neither the file's owner nor in its group.
 const OTHERS: u32 = 0o007;
 
-/// A key and its name, by which sealed secrets say what opens them.
+/// A key, and the name by which sealed secrets refer to it.
 pub(crate) struct Key {
     pub(crate) id: String,
     pub(crate) key: LessSafeKey,
@@ -32,14 +32,13 @@ pub(crate) struct Key {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("secret_keys_file {} {reason}", path.display())]
 pub struct InvalidKeyRing {
-    /// Which.
     pub path: PathBuf,
-    /// All that is wrong with it, without what it holds; reads on from the path.
+    /// All problems, as the rest of the message after the path. Never quotes a key.
     pub reason: String,
 }
 
-/// The keys of a file, read again when it changes: the first one seals, any of them opens. A file that cannot be used is
-/// logged, and what it held before kept.
+/// A key file that is reloaded when it changes. The first key seals, and any key unseals. An
+/// invalid update is logged and ignored.
 #[derive(Clone)]
 pub struct KeyRing(Arc<File>);
 
@@ -50,7 +49,7 @@ struct File {
 
 struct Held {
     text: String,
-    looked_at: Instant,
+    checked_at: Instant,
     keys: Arc<[Key]>,
 }
 
@@ -75,7 +74,7 @@ impl KeyRing {
             let file = path.display();
             tracing::warn!(%file, "every user of this host may use the keys; restrict the file with `chmod o= FILE`");
         }
-        let held = Mutex::new(Held { text, looked_at: Instant::now(), keys });
+        let held = Mutex::new(Held { text, checked_at: Instant::now(), keys });
         Ok(Self(Arc::new(File { path: path.to_owned(), held })))
     }
 
@@ -93,33 +92,33 @@ impl KeyRing {
 
     pub(crate) fn keys(&self) -> Arc<[Key]> {
         let mut held = self.held();
-        if held.looked_at.elapsed() >= LOOK_EVERY {
-            held.look(&self.0.path);
+        if held.checked_at.elapsed() >= RELOAD_INTERVAL {
+            held.reload(&self.0.path);
         }
         Arc::clone(&held.keys)
     }
 
-    /// The keys, with the one of this name if the file has it: what another process sealed a moment ago may be by a key that came
-    /// into the file since it was last looked at.
+    /// The keys, reloaded first if `name` is missing: another process may have just sealed a secret
+    /// with a new key.
     pub(crate) fn keys_with(&self, name: &str) -> Arc<[Key]> {
         let keys = self.keys();
         if keys.iter().any(|key| key.id == name) {
             return keys;
         }
         let mut held = self.held();
-        held.look(&self.0.path);
+        held.reload(&self.0.path);
         Arc::clone(&held.keys)
     }
 
-    /// Keys are replaced as a whole: a panic leaves no half of them.
+    /// Ignores poisoning: the keys are replaced atomically.
     fn held(&self) -> MutexGuard<'_, Held> {
         self.0.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Held {
-    fn look(&mut self, path: &Path) {
-        self.looked_at = Instant::now();
+    fn reload(&mut self, path: &Path) {
+        self.checked_at = Instant::now();
         let file = path.display();
         match bessemer_text::read(path) {
             Ok(text) if text == self.text => {}
@@ -193,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_that_has_just_come_opens_at_once() {
+    fn reloads_immediately_for_unknown_key() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let (old, new) = (draw_key().unwrap(), draw_key().unwrap());
         let name = |line: &str| line.split_whitespace().next().unwrap().to_owned();
@@ -206,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named_without_being_shown() {
+    fn reports_errors_without_quoting_keys() {
         let good = draw_key().unwrap();
         assert_eq!(parse(&format!("# newest first\n\n{good}\n")).unwrap().len(), 1);
         for wrong in ["", "k1", "k1 c2hvcnQ", &format!("{good}\n{good}"), "k_1 AAAA"] {

@@ -1,8 +1,8 @@
-//! Secrets of nodes: sealed before they enter the log, so that neither logs, events, backups nor exports hold them, and opened
-//! by the conductor that speaks with the hardware.
+//! Encryption of node secrets. They are sealed before they enter the log, so logs, events, backups
+//! and exports have no plaintext. The conductor unseals them to access the hardware.
 //!
-//! What is a secret is told by its key, as everywhere ([`bessemer_wire::mask`]). What was stored in the clear before there were
-//! keys is read as it is, and sealed when it is written again.
+//! Secrets are recognized by their key names ([`bessemer_wire::mask`]). Values that were stored
+//! before keys were configured are read as plaintext, and sealed at their next write.
 //!
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
 //! release; programs should use `bessemer-client` and `bessemer-proto`.

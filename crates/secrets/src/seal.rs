@@ -1,5 +1,5 @@
-//! Sealing and opening: ChaCha20-Poly1305 with random nonces. What is sealed opens in its place alone: for its node, under its
-//! key. Somebody who copies it to a node with another BMC sends the secret to nobody.
+//! Sealing with ChaCha20-Poly1305 and random nonces. The node id and field path are the associated
+//! data, so copying a ciphertext to another node cannot leak the secret to that node's BMC.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
@@ -14,52 +14,45 @@ use serde_json::Value;
 
 use crate::KeyRing;
 
-/// How a sealed secret begins; then follow the key's name, and nonce and ciphertext in Base64.
+/// The prefix of a sealed secret. The key's name follows, then the nonce and ciphertext in Base64.
 const PREFIX: &str = "sealed:v1:";
 
 /// A secret that cannot be opened.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotOpened {
-    /// There are no keys here.
+    /// No key file is configured.
     #[error("{place} is sealed, and there is no secret_keys_file in the configuration")]
-    NoKeys {
-        /// Which secret.
-        place: String,
-    },
-    /// The key is not among those that there are.
+    NoKeys { place: String },
+    /// The key file lacks the key.
     #[error("{place} is sealed with key `{key}`, which secret_keys_file does not hold")]
     UnknownKey {
-        /// Which secret.
         place: String,
         /// The key's name.
         key: String,
     },
-    /// It was changed, or sealed for another place.
+    /// The ciphertext was modified, or belongs to another node or field.
     #[error("{place} cannot be unsealed: it was changed, or copied from another node or key")]
-    Wrong {
-        /// Which secret.
-        place: String,
-    },
+    Wrong { place: String },
 }
 
-/// Where a secret is: what it is bound to.
-struct Place<'a> {
+/// The node and field to which a ciphertext is bound.
+struct Binding<'a> {
     node: NodeId,
     path: &'a str,
 }
 
-impl Place<'_> {
+impl Binding<'_> {
     fn aad(&self) -> Aad<String> {
         Aad::from(format!("{}/{}", self.node, self.path))
     }
 }
 
 impl KeyRing {
-    /// Seals every secret that a command brings, before it is put to the log. What is sealed already stays as it is, or is
-    /// sealed with the newest key.
+    /// Seals every secret in a command before it is proposed. Values with an older key are resealed
+    /// with the newest.
     ///
     /// # Errors
-    /// [`Invalid`] naming the field that holds something sealed that does not belong there.
+    /// [`Invalid`] naming a field whose sealed value does not belong there.
     pub fn seal(&self, body: &mut CommandBody) -> Result<(), Invalid> {
         match body {
             CommandBody::CreateNode { node, spec, .. } => {
@@ -105,7 +98,7 @@ impl KeyRing {
             CommandBody::ProvideAndDeploy { node, spec, .. } => {
                 self.seal_steps(*node, &mut spec.deploy_steps)
             }
-            // Sealed for one node, it would open for no other.
+            // A secret is bound to one node, so a rollout cannot carry any.
             CommandBody::CreateRollout { spec, .. } => {
                 spec.deployment.deploy_steps.iter().try_for_each(refuse_secrets)
             }
@@ -137,7 +130,7 @@ impl KeyRing {
     ) -> Result<(), Invalid> {
         let path = format!("{above}.{key}");
         if mask::is_secret(key) {
-            let place = Place { node, path: &path };
+            let place = Binding { node, path: &path };
             if value.is_null() {
                 return Ok(());
             }
@@ -169,7 +162,7 @@ impl KeyRing {
         }
     }
 
-    fn seal_one(&self, place: &Place<'_>, plain: &Value) -> Option<Value> {
+    fn seal_one(&self, place: &Binding<'_>, plain: &Value) -> Option<Value> {
         let keys = self.keys();
         let newest = keys.first()?;
         let nonce = bessemer_random::bytes();
@@ -180,7 +173,7 @@ impl KeyRing {
         Some(Value::String(format!("{PREFIX}{}:{encoded}", newest.id)))
     }
 
-    fn open_one(&self, place: &Place<'_>, value: &Value) -> Result<Value, NotOpened> {
+    fn open_one(&self, place: &Binding<'_>, value: &Value) -> Result<Value, NotOpened> {
         let wrong = || NotOpened::Wrong { place: place.path.to_owned() };
         let Some((key, encoded)) = sealed(value) else { return Ok(value.clone()) };
         let keys = self.keys_with(key);
@@ -196,7 +189,7 @@ impl KeyRing {
     }
 }
 
-/// A place as the caller of the API knows it.
+/// The API's field name for a secret's path.
 fn field_of(path: &str) -> String {
     if path.starts_with("steps.") { path.to_owned() } else { format!("spec.{path}") }
 }
@@ -209,12 +202,12 @@ fn refuse_secrets(step: &RequestedStep) -> Result<(), Invalid> {
     Err(Invalid::new(&format!("{}.{key}", args_of(step)), mask::MASK, reason))
 }
 
-/// Where the arguments of a step are.
+/// The path of a step's arguments.
 pub(crate) fn args_of(step: &RequestedStep) -> String {
     format!("steps.{}.args", step.step)
 }
 
-/// A step as the agent needs it: with the secrets among its arguments opened.
+/// A copy of the step with its secret arguments unsealed.
 ///
 /// # Errors
 /// [`NotOpened`] naming the secret.
@@ -227,7 +220,7 @@ pub fn opened_step(
     Ok(RequestedStep { args, ..step.clone() })
 }
 
-/// The key's name and the rest of a sealed secret; none of anything else.
+/// Splits a sealed secret into its key name and payload; `None` for other values.
 pub(crate) fn sealed(value: &Value) -> Option<(&str, &str)> {
     value.as_str()?.strip_prefix(PREFIX)?.split_once(':')
 }
@@ -248,7 +241,7 @@ pub fn has_unsealed(map: &JsonMap) -> bool {
     map.iter().any(|(key, value)| is_unsealed(key, value))
 }
 
-/// `driver_info` as hardware needs it: with its secrets opened. Those that were stored in the clear are as they are.
+/// Unseals the secrets in `driver_info`. Plaintext values are returned unchanged.
 ///
 /// # Errors
 /// [`NotOpened`] naming the secret.
@@ -260,10 +253,10 @@ pub fn opened(
     opened_map(keys, node, "driver_info", driver_info)
 }
 
-/// `instance_info` with its secrets opened, as [`opened`] has it of `driver_info`.
+/// As [`opened`], for `instance_info`.
 ///
 /// # Errors
-/// [`NotOpened`] when a secret cannot be opened.
+/// [`NotOpened`] naming the secret.
 pub fn opened_instance_info(
     keys: Option<&KeyRing>,
     node: NodeId,
@@ -294,7 +287,7 @@ pub(crate) fn opened_value(
     let path = format!("{above}.{key}");
     match value {
         Value::String(_) if mask::is_secret(key) && sealed(value).is_some() => match keys {
-            Some(keys) => keys.open_one(&Place { node, path: &path }, value),
+            Some(keys) => keys.open_one(&Binding { node, path: &path }, value),
             None => Err(NotOpened::NoKeys { place: path }),
         },
         Value::Object(map) => Ok(Value::Object(opened_map(keys, node, &path, map)?)),
@@ -355,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_holds_no_secret_and_opens_to_what_it_was() {
+    fn seal_hides_secrets_and_round_trips() {
         let (_file, ring) = ring(&[&draw_key().unwrap()]);
         let sealed = sealed_info(&ring, node(1), info());
         let text = serde_json::to_string(&sealed).unwrap();
@@ -369,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn it_opens_in_its_place_alone() {
+    fn unseals_only_for_same_node_and_field() {
         let (_file, ring) = ring(&[&draw_key().unwrap()]);
         let sealed = sealed_info(&ring, node(1), info());
         let error = opened(Some(&ring), node(2), &sealed).unwrap_err();
@@ -378,7 +371,7 @@ mod tests {
         moved.insert("other_password".into(), sealed["redfish_password"].clone());
         let error = opened(Some(&ring), node(1), &moved).unwrap_err();
         assert_eq!(error, NotOpened::Wrong { place: "driver_info.other_password".into() });
-        // Nor is it taken for another node.
+        // Writing it to another node is rejected too.
         let mut body = update(node(2), sealed.clone());
         assert!(ring.seal(&mut body).unwrap_err().field.starts_with("spec.driver_info."));
         let error = opened(None, node(1), &sealed).unwrap_err();
@@ -386,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_key_seals_and_the_others_still_open() {
+    fn seals_with_newest_key_and_unseals_with_any() {
         let (old, new) = (draw_key().unwrap(), draw_key().unwrap());
         let (_old_file, old_ring) = ring(&[&old]);
         let (_both_file, both) = ring(&[&new, &old]);
@@ -401,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_takes_to_reach_a_volume_is_sealed() {
+    fn seals_volume_target_secrets() {
         let (_file, ring) = ring(&[&draw_key().unwrap()]);
         let spec = VolumeTargetSpec {
             node: node(1),
@@ -419,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_of_steps_are_sealed_like_the_rest() {
+    fn seals_step_arguments() {
         let (_file, ring) = ring(&[&draw_key().unwrap()]);
         let args = json!({"license_key": "hunter2", "version": "7", "key_bits": 2048});
         let step = RequestedStep {
@@ -449,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rollout_takes_no_secret_since_it_would_open_for_one_node_alone() {
+    fn rejects_secrets_in_rollout() {
         let (_file, ring) = ring(&[&draw_key().unwrap()]);
         let rollout = |args: Value| -> CommandBody {
             let deployment = json!({
@@ -469,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_stored_in_the_clear_is_read_as_it_is() {
+    fn passes_plaintext_through() {
         let (_file, ring) = ring(&[&draw_key().unwrap()]);
         assert_eq!(opened(Some(&ring), node(1), &info()).unwrap(), info());
         assert_eq!(opened(None, node(1), &info()).unwrap(), info());
