@@ -1,7 +1,7 @@
-//! An agent's side of the session with the conductor that drives its machine: it dials out, is admitted by its token, and does one
-//! task at a time. Tasks outlive the sessions that asked for them.
+//! The agent's side of its session with a conductor. The agent connects, authenticates with its
+//! token, and runs one task at a time. A task survives the session that started it.
 //!
-//! Who does the tasks is somebody else's business ([`Agent`]): the agent on the machine itself, or the conductor's adapter for
+//! An [`Agent`] executes the tasks: the agent on the machine, or the conductor's adapter for
 //! ironic-python-agent.
 //!
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
@@ -36,11 +36,10 @@ use tracing::Instrument;
 use self::span::Timer;
 pub use self::span::take_span;
 
-/// How often progress is reported: what a progress bar needs.
+/// Frequent enough for a progress bar.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a conductor may take to answer a connection, or a keep-alive. The machine on the other
-/// side may be gone without a word.
+/// The timeout for connecting, and for keepalives, which detect half-open connections.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// How long a conductor may take to admit an agent: it waits up to 5 s for its own claim.
@@ -49,30 +48,30 @@ const ADMISSION_LIMIT: Duration = Duration::from_secs(10);
 /// How often an idle connection is probed.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Messages that may wait for the network. Progress is left out when they do.
+/// The capacity of the send queue. Progress reports are dropped while it is full.
 const OUTBOX_MESSAGES: usize = 16;
 
 /// Largest message of a conductor: a config drive of 64 MiB, and its frame.
 const MESSAGE_LIMIT_BYTES: usize = 65 * 1024 * 1024;
 
-/// What a conductor asks for; none when it is of a kind that is not known here.
+/// A request to start a task. The task is `None` if this version does not know its kind.
 pub type Wanted = Start<Option<Task>>;
 
-/// Who does the tasks.
+/// Executes tasks.
 pub trait Agent: Send {
-    /// A task that was begun. Dropped, it stops.
+    /// A started task. Dropping it cancels the task.
     type Running: RunningTask;
 
-    /// Begins a task; none runs.
+    /// Starts a task. Called only while no other is running.
     fn begin(&mut self, wanted: Wanted) -> Self::Running;
 
-    /// Keeps the highest epoch that was seen, below which nothing is obeyed any more.
+    /// Stores the highest epoch seen, which fences out older conductors.
     ///
     /// # Errors
-    /// When it cannot be kept, which ends the session.
+    /// If it cannot be stored, which ends the session.
     fn keep_epoch(&mut self, epoch: u64) -> Result<(), Box<dyn Error + Send + Sync>>;
 
-    /// Memory that it takes.
+    /// The agent's resident memory.
     fn resident_bytes(&self) -> u64;
 
     /// The lines that were logged since the previous call.
@@ -88,50 +87,46 @@ pub trait Agent: Send {
 
 /// A task in progress.
 pub trait RunningTask: Send {
-    /// The conductor's name for it.
+    /// The id that the conductor assigned.
     fn task_id(&self) -> &str;
 
-    /// How far it is now.
     fn progress(&mut self) -> Progress;
 
-    /// Takes from the task, put once more, what is new in it: where things are, not what is to be done. Whether it can go on
-    /// with that; if not, it is to be begun anew.
+    /// Applies updated locations from a repeated request; the work itself does not change. Returns
+    /// false if the task must be restarted instead.
     fn tell(&self, task: Option<&Task>) -> bool;
 
-    /// Has it stop as soon as it can; it ends as cancelled, unless it is done before.
+    /// Requests cancellation. The task ends as cancelled, unless it completes first.
     fn stop(&self);
 
-    /// Waits for its end. May be called again after being dropped half way.
+    /// Waits for the task's result. Cancel-safe.
     fn ended(&mut self) -> impl Future<Output = TaskEnd<Update>> + Send;
 }
 
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
 pub enum SessionEnd {
-    /// The conductor's address is none.
     #[error("conductor {0}")]
     Url(#[from] InvalidUrl),
-    /// Nobody answers there.
     #[error("cannot connect to conductor")]
     Connect(#[from] tonic::transport::Error),
-    /// The conductor, in its words.
+    /// The conductor returned an error.
     #[error("conductor ended the session")]
     Refused(#[from] Status),
-    /// It does not have the node, or not yet.
+    /// The conductor does not own the node, or not yet.
     #[error("conductor did not admit the agent within {} s", ADMISSION_LIMIT.as_secs())]
     NotAdmitted,
-    /// Without a word.
     #[error("conductor closed the session")]
     Closed,
-    /// Another conductor has the node by now.
+    /// Another conductor has taken the node over.
     #[error("conductor's claim is not the newest")]
     Stale,
-    /// The agent's own.
+    /// An error of the [`Agent`].
     #[error(transparent)]
     Agent(Box<dyn Error + Send + Sync>),
 }
 
-/// An agent between and during its sessions.
+/// The agent's state across sessions.
 #[derive(Debug)]
 pub struct Sessions<A: Agent> {
     agent: A,
@@ -141,22 +136,22 @@ pub struct Sessions<A: Agent> {
 }
 
 impl<A: Agent> Sessions<A> {
-    /// Of an agent that obeys no epoch below `highest_epoch`.
+    /// Epochs below `highest_epoch` are rejected.
     #[must_use]
     pub const fn new(agent: A, highest_epoch: u64) -> Self {
         Self { agent, tracker: TaskTracker::new(highest_epoch), running: None, timer: Timer::IDLE }
     }
 
-    /// The agent itself.
     #[must_use]
     pub const fn agent(&self) -> &A {
         &self.agent
     }
 
-    /// Serves the conductor at `address` for as long as the session holds. `was_welcome` tells whether it ever did.
+    /// Runs a session with the conductor at `address`. Sets `was_welcome` once the agent is
+    /// admitted.
     ///
     /// # Errors
-    /// [`SessionEnd`], always: a session has no other end.
+    /// Always returns the [`SessionEnd`].
     pub async fn serve(
         &mut self,
         transport: &Transport,
@@ -206,7 +201,7 @@ impl<A: Agent> Sessions<A> {
         self.carry(heartbeat, inbox, &outbox).await
     }
 
-    /// Carries a session until it ends.
+    /// The session's event loop.
     async fn carry(
         &mut self,
         heartbeat: Duration,
@@ -257,7 +252,7 @@ impl<A: Agent> Sessions<A> {
         AgentMessage { log: self.agent.take_log(), ..message(heartbeat) }
     }
 
-    /// A conductor wants a task done, or tells what it has learnt about the one that runs.
+    /// Handles a new task, or an update of the running one.
     fn start(&mut self, start: Wanted) -> Option<TaskAction<Option<Task>, Update>> {
         let act = self.tracker.start(start.clone());
         if let (Some(TaskAction::ReportProgress), Some(running)) = (&act, &self.running)
@@ -299,7 +294,7 @@ impl<A: Agent> Sessions<A> {
                             span: None,
                             relay: self.agent.relay_status(),
                         };
-                        // The next report tells all that this one would have.
+                        // Safe to drop: the next report supersedes this one.
                         outbox.try_send(message(ToConductor::TaskUpdate(update))).ok();
                     }
                 }
@@ -313,7 +308,8 @@ impl<A: Agent> Sessions<A> {
                     if !heartbeat.log.is_empty() {
                         outbox.send(heartbeat).await.ok();
                     }
-                    // What follows is done all the same: the desk counts on it.
+                    // Run the remaining actions even if this fails: the tracker assumes that they
+                    // ran.
                     if outbox.send(message(ToConductor::TaskUpdate(update))).await.is_err() {
                         sent = Err(SessionEnd::Closed);
                     }
@@ -325,7 +321,7 @@ impl<A: Agent> Sessions<A> {
     }
 }
 
-/// Connects to a conductor. The connection ends when nothing answers at the other side any more.
+/// Connects to a conductor, with keepalives.
 ///
 /// # Errors
 /// [`SessionEnd::Url`] and [`SessionEnd::Connect`].
@@ -348,14 +344,14 @@ fn message(message: ToConductor) -> AgentMessage {
     AgentMessage { message: Some(message), log: Vec::new() }
 }
 
-/// The next message; none when it is of a kind that is not known here.
+/// The next message; `None` if this version does not know its kind.
 async fn receive(
     inbox: &mut (impl Stream<Item = Result<ConductorMessage, Status>> + Unpin),
 ) -> Result<Option<FromConductor>, SessionEnd> {
     Ok(inbox.next().await.transpose()?.ok_or(SessionEnd::Closed)?.message)
 }
 
-/// The end of the running task; never, when none runs. Safe to drop before it is there.
+/// Waits for the running task; stays pending if there is none. Cancel-safe.
 async fn end_of<R: RunningTask>(running: &mut Option<R>) -> TaskEnd<Update> {
     match running {
         Some(task) => task.ended().await,
@@ -363,7 +359,7 @@ async fn end_of<R: RunningTask>(running: &mut Option<R>) -> TaskEnd<Update> {
     }
 }
 
-/// The step that a task belongs to, as people know it.
+/// The user-facing name of a task's step.
 #[must_use]
 pub fn step_of(task: Option<&Task>) -> String {
     let name = match task {
