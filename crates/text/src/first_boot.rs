@@ -120,7 +120,7 @@ mod tests {
     const KEY: &str = "ssh-ed25519 AAAAC3 me";
 
     #[test]
-    fn what_has_no_effect_is_named() {
+    fn warns_about_ineffective_user_data() {
         for (text, cause) in [
             ("---\n#cloud-config\na: 1", "first line, without"),
             ("packages: [htop]", "needs a first line"),

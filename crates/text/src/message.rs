@@ -1,4 +1,4 @@
-//! Error messages as people read them.
+//! Formatting of error messages.
 
 /// Replaces each empty quoted value in a message with `(empty)`. Messages quote values in backticks.
 #[must_use]

@@ -3,7 +3,7 @@
 /// A parser's message without the value that it quotes.
 #[must_use]
 pub fn without_value(error: &dyn std::fmt::Display) -> String {
-    /// A longer name is no misspelt field, but the content of another kind of file.
+    /// A longer name is probably the content of another kind of file, and not a misspelt field.
     const NAME_BYTES_MAX: usize = 40;
     let message = error.to_string();
     let end = message

@@ -1,4 +1,4 @@
-//! User data as editors save it, checked as far as cloud-init would silently ignore it.
+//! Normalizes user data, and rejects mistakes that cloud-init would silently ignore.
 
 use serde_json::Value;
 
