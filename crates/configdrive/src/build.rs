@@ -1,4 +1,4 @@
-//! From the documents of a deployment to the bytes of its config drive.
+//! Builds a config drive from a deployment's documents.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,18 +10,18 @@ use serde_json::{Map, Value};
 
 use crate::{BLOCK_SIZE_BYTES, Files, LABEL, MAX_SIZE_BYTES};
 
-/// The metadata versions the documents are filed under. `latest` is what guests read today,
-/// `2012-08-10` what the oldest ones look for; Ironic writes the same two.
+/// The metadata versions to write, as Ironic does: `latest` for current guests, and `2012-08-10`
+/// for the oldest.
 const VERSIONS: [&str; 2] = ["2012-08-10", "latest"];
 
-/// What the machine is told about itself.
+/// The documents of a config drive.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConfigDrive {
     /// `meta_data.json`: uuid, name, hostname, public keys, ...
     pub meta_data: Map<String, Value>,
     /// `network_data.json`; left out when `None`.
     pub network_data: Option<Map<String, Value>>,
-    /// `user_data`, handed over as it is; left out when empty.
+    /// `user_data`, written verbatim; left out when empty.
     pub user_data: Vec<u8>,
     /// `vendor_data2.json`; left out when `None`.
     pub vendor_data: Option<Map<String, Value>>,
@@ -40,7 +40,7 @@ pub enum BuildError {
         size_bytes: u64,
         /// [`MAX_SIZE_BYTES`].
         limit_bytes: u64,
-        /// Size of the largest usual culprit, in bytes.
+        /// The size of the user data, which is the usual cause.
         user_data_bytes: u64,
     },
     /// The documents could not be laid out as an ISO 9660 volume.
@@ -48,7 +48,6 @@ pub enum BuildError {
     Layout {
         /// The file or directory at fault; empty for the volume as a whole.
         path: String,
-        /// What is wrong with it.
         kind: ErrorKind,
     },
 }
@@ -63,11 +62,10 @@ impl From<hadris_fs::PathError> for BuildError {
 }
 
 impl ConfigDrive {
-    /// Builds the volume. The same documents always give the same bytes: the volume carries no
-    /// time of its own, so a repeated deployment step writes what is there already.
+    /// Builds the volume. The output is reproducible, so a retried deployment step is idempotent.
     ///
     /// # Errors
-    /// [`BuildError::TooLarge`] beyond [`MAX_SIZE_BYTES`], found before memory is taken for it.
+    /// [`BuildError::TooLarge`] beyond [`MAX_SIZE_BYTES`], checked before allocating.
     pub fn build(&self) -> Result<Vec<u8>, BuildError> {
         build_volume(&self.files())
     }
@@ -86,7 +84,7 @@ impl ConfigDrive {
         files
     }
 
-    /// The files of the newest version by their names, for those who have no drive to read them from.
+    /// The documents by file name, for consumers that have no drive.
     #[must_use]
     pub fn documents(&self) -> Vec<(&'static str, Vec<u8>)> {
         let mut documents = vec![("meta_data.json", document(&self.meta_data))];
@@ -103,10 +101,10 @@ impl ConfigDrive {
     }
 }
 
-/// Builds a volume of these files. The same files always give the same bytes, and equal contents are stored once.
+/// Builds a reproducible volume of these files. Equal contents are stored once.
 ///
 /// # Errors
-/// [`BuildError::TooLarge`] beyond [`MAX_SIZE_BYTES`], found before memory is taken for it.
+/// [`BuildError::TooLarge`] beyond [`MAX_SIZE_BYTES`], checked before allocating.
 pub fn build_volume(files: &Files) -> Result<Vec<u8>, BuildError> {
     let tree = tree(files)?;
     let options = IsoOptions::new()

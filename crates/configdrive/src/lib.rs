@@ -1,8 +1,8 @@
-//! Config drives: the small ISO 9660 volume labelled `config-2` from which cloud-init and its kin
-//! read who the machine is.
+//! Config drives: the small ISO 9660 volume labelled `config-2` from which cloud-init and similar
+//! tools read instance metadata.
 //!
-//! [`ConfigDrive::build`] lays out what OpenStack clients expect, [`read_file`] takes one file out
-//! of a volume. Both work on memory alone; who writes the bytes to a disk is not decided here.
+//! [`ConfigDrive::build`] creates the OpenStack layout, and [`read_file`] extracts one file. Both
+//! work in memory, and do no disk I/O.
 //!
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
 //! release; programs should use `bessemer-client` and `bessemer-proto`.
@@ -30,5 +30,5 @@ pub const LABEL: &str = "config-2";
 /// exactly this much.
 pub const MAX_SIZE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// The block size of the volume, in bytes: what every reader of ISO 9660 understands.
+/// The block size that every ISO 9660 reader supports.
 const BLOCK_SIZE_BYTES: u32 = 2048;

@@ -1,4 +1,4 @@
-//! From the bytes of a config drive back to its documents.
+//! Reads files from a config drive.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -22,24 +22,15 @@ const ISO_SIGNATURE_AT: usize = 32 * 1024 + 1;
 /// Why a file could not be read out of a config drive.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The bytes are no ISO 9660 volume, or a damaged one.
+    /// The bytes are not a valid ISO 9660 volume.
     #[error("not a readable ISO 9660 volume: {kind:?}")]
-    Volume {
-        /// What is wrong with it.
-        kind: ErrorKind,
-    },
+    Volume { kind: ErrorKind },
     /// The volume has no such file, or it cannot be read.
     #[error("cannot read {path} from config drive: {kind:?}")]
-    File {
-        /// The path asked for.
-        path: String,
-        /// What is wrong with it.
-        kind: ErrorKind,
-    },
+    File { path: String, kind: ErrorKind },
     /// The file claims to be larger than the volume that holds it.
     #[error("{path} claims {size_bytes} bytes in a config drive of {volume_bytes}")]
     Implausible {
-        /// The path asked for.
         path: String,
         /// Size that its directory entry states, in bytes.
         size_bytes: u64,
@@ -48,11 +39,11 @@ pub enum ReadError {
     },
 }
 
-/// Reads one file, such as `openstack/latest/meta_data.json`, from the volume `iso`.
-/// Bytes behind the end of the volume (the rest of its partition) do no harm.
+/// Reads one file, such as `openstack/latest/meta_data.json`, from the volume `iso`. Trailing
+/// bytes, such as the rest of the partition, are ignored.
 ///
 /// # Errors
-/// [`ReadError`]; damaged volumes are safe to read from, nothing larger than `iso` is allocated.
+/// [`ReadError`]. A damaged volume is safe to read: nothing larger than `iso` is allocated.
 pub fn read_file(iso: &[u8], path: &str) -> Result<Vec<u8>, ReadError> {
     let block_size = BlockSize::new(BLOCK_SIZE_BYTES).expect("2048 is a power of two");
     let device = MemDevice::new(iso, block_size);

@@ -1,6 +1,6 @@
-//! Config drives as Debian's cloud-init reads them: by the code of its datasource `ConfigDrive`.
+//! Reads config drives with the `ConfigDrive` datasource of Debian's cloud-init.
 //!
-//! cloud-init is unpacked and not installed, for it would configure this computer at its next start.
+//! cloud-init is only unpacked. If installed, it would reconfigure this host at its next boot.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 const PACKAGES: &str =
     "apt-get update; apt-get install python3-configobj python3-requests python3-yaml";
 
-/// Reads a drive that is mounted, and has cloud-init make its own network configuration of what is there.
+/// Reads a mounted drive, and converts its network data to cloud-init's configuration.
 const READ: &str = r#"
 import json, sys
 sys.path.insert(0, sys.argv[1] + "/usr/lib/python3/dist-packages")
@@ -61,14 +61,14 @@ fn extract(iso: &Path, directory: &Path) {
 }
 
 fn read(drive: &Path) -> Value {
-    // Debian's own: it has Debian's packages.
+    // Only the system's Python sees Debian's packages.
     let mut command = Command::new("/usr/bin/python3");
     let output = run(command.args(["-c", READ]).arg(cloud_init()).arg(drive));
     serde_json::from_slice(&output).unwrap()
 }
 
 #[test]
-fn cloud_init_finds_all_that_was_put_there() {
+fn cloud_init_reads_all_documents() {
     let fields = |value: Value| value.as_object().unwrap().clone();
     let network_data = json!({
         "links": [{"id": "nic0", "type": "phy", "ethernet_mac_address": "52:54:00:00:00:07", "mtu": 9000}],
@@ -92,7 +92,7 @@ fn cloud_init_finds_all_that_was_put_there() {
     let (iso, mounted) = (directory.path().join("drive.iso"), directory.path().join("mounted"));
     std::fs::write(&iso, drive.build().unwrap()).unwrap();
     extract(&iso, &mounted);
-    // What installers are given instead of a drive.
+    // Installers get a seed directory instead of a drive.
     let seed = directory.path().join("seed");
     let latest = seed.join("openstack/latest");
     std::fs::create_dir_all(&latest).unwrap();

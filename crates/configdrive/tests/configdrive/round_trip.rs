@@ -12,7 +12,7 @@ fn with_user_data(user_data: Vec<u8>) -> ConfigDrive {
 }
 
 #[test]
-fn documents_come_back() {
+fn documents_round_trip() {
     let iso = with_user_data(b"#cloud-config\n\xff\x00".to_vec()).build().unwrap();
 
     assert_eq!(read_file(&iso, "openstack/latest/meta_data.json").unwrap(), br#"{"uuid":"5f0c"}"#);
@@ -34,14 +34,14 @@ fn documents_not_given_are_left_out() {
 
 /// The partition is larger than the volume; what follows the volume must not matter.
 #[test]
-fn bytes_behind_the_volume_are_ignored() {
+fn ignores_trailing_bytes() {
     let mut iso = with_user_data(b"x".to_vec()).build().unwrap();
     iso.extend([0xa5; 70_001]);
     assert_eq!(read_file(&iso, "openstack/latest/user_data").unwrap(), b"x");
 }
 
 #[test]
-fn the_same_documents_give_the_same_bytes() {
+fn build_is_reproducible() {
     let drive = with_user_data(vec![7; 5000]);
     assert_eq!(drive.build().unwrap(), drive.build().unwrap());
     assert_ne!(drive.build().unwrap(), with_user_data(vec![8; 5000]).build().unwrap());
@@ -49,7 +49,7 @@ fn the_same_documents_give_the_same_bytes() {
 
 /// User data is stored once however many versions list it, so nearly all of the limit is usable.
 #[test]
-fn the_limit_is_on_the_volume() {
+fn limits_size_of_whole_volume() {
     let overhead = with_user_data(vec![0; 1]).build().unwrap().len() as u64 - 2048;
     let largest = usize::try_from(MAX_SIZE_BYTES - overhead).unwrap();
 
