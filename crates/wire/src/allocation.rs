@@ -95,7 +95,7 @@ pub fn group_from_proto(
     Ok(group)
 }
 
-/// Checks what is asked for. `candidate_nodes` are those that the request means.
+/// Validates an allocation request. `candidate_nodes` are its resolved candidates.
 ///
 /// # Errors
 /// [`Invalid`] with the field's path from the request.
@@ -125,7 +125,7 @@ fn unchecked_spec(
     })
 }
 
-/// The name and the `extra` that an allocation is to have.
+/// The new name and `extra` of an allocation.
 ///
 /// # Errors
 /// [`Invalid`] with the field's path from the request.

@@ -21,7 +21,7 @@ pub fn to_proto(chassis: &Chassis) -> v1::Chassis {
     }
 }
 
-/// Checks what the caller says of a chassis.
+/// Validates a chassis spec.
 ///
 /// # Errors
 /// [`Invalid`] with the field's path from the request.

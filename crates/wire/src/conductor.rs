@@ -10,7 +10,7 @@ use bessemer_proto::v1;
 
 use crate::time;
 
-/// All conductors that ever registered, each with its numbers of nodes. Looks at every node.
+/// All registered conductors, with their node counts. Scans every node.
 #[must_use]
 pub fn all_to_proto(state: &State) -> Vec<v1::Conductor> {
     let mut owned = BTreeMap::<_, u64>::new();

@@ -1,13 +1,13 @@
-//! What a serial console begins with.
+//! The first message of a console stream.
 
 use bessemer_domain::Invalid;
 use bessemer_proto::v1::console_request::Request;
 use bessemer_proto::v1::{ConsoleRequest, OpenConsole};
 
-/// What the first request of a console asks for.
+/// Extracts the `open` request.
 ///
 /// # Errors
-/// When it is another one, or there is none.
+/// If the first message is missing, or is not `open`.
 pub fn opening(first: Option<ConsoleRequest>) -> Result<OpenConsole, Invalid> {
     match first.and_then(|first| first.request) {
         Some(Request::Open(open)) => Ok(open),

@@ -1,4 +1,4 @@
-//! Containers that install themselves, as deploy interface `bootc` has them.
+//! The messages of the `bootc` deploy interface.
 
 use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{
@@ -6,7 +6,7 @@ use bessemer_domain::model::node::{
 };
 use bessemer_proto::v1;
 
-/// What the container is told, as a message.
+/// The `bootc` options as a message.
 #[must_use]
 pub fn options_to_proto(options: &BootcOptions) -> v1::BootcOptions {
     let BootcOptions { authorized_keys, tpm2_luks, filesystem } = options.clone();
@@ -14,7 +14,7 @@ pub fn options_to_proto(options: &BootcOptions) -> v1::BootcOptions {
     v1::BootcOptions { authorized_keys, tpm2_luks, filesystem }
 }
 
-/// What the container is told. The request as a whole is checked elsewhere.
+/// The `bootc` options in a message, without validation.
 #[must_use]
 pub fn options_from_proto(options: &v1::BootcOptions) -> BootcOptions {
     let v1::BootcOptions { authorized_keys, tpm2_luks, filesystem } = options.clone();
@@ -29,21 +29,21 @@ pub(crate) fn checked_options(options: &v1::BootcOptions) -> Result<BootcOptions
     Ok(options_from_proto(options))
 }
 
-/// The container that is meant, as a message.
+/// The pinned container as a message.
 #[must_use]
 pub fn pinned_to_proto(container: &PinnedContainer) -> v1::PinnedContainer {
     let PinnedContainer { reference, insecure } = container.clone();
     v1::PinnedContainer { reference, insecure }
 }
 
-/// The container that is meant.
+/// The pinned container in a message.
 #[must_use]
 pub fn pinned_from_proto(container: v1::PinnedContainer) -> PinnedContainer {
     let v1::PinnedContainer { reference, insecure } = container;
     PinnedContainer { reference, insecure }
 }
 
-/// What became of a container, as a message.
+/// The installation report as a message.
 #[must_use]
 pub fn report_to_proto(report: &InstallReport) -> v1::InstallReport {
     let duration = std::time::Duration::from_millis(report.duration_milliseconds);
@@ -55,7 +55,7 @@ pub fn report_to_proto(report: &InstallReport) -> v1::InstallReport {
     }
 }
 
-/// What became of a container. Of a log that is too long, the end is kept.
+/// The installation report in a message. An oversized log is cut to its tail.
 #[must_use]
 pub fn report_from_proto(report: v1::InstallReport) -> InstallReport {
     let duration = report.duration.and_then(|it| std::time::Duration::try_from(it).ok());
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_come_back_and_a_long_log_ends_where_it_ended() {
+    fn round_trips_and_keeps_tail_of_long_log() {
         let options = BootcOptions {
             authorized_keys: "ssh-rsa A".to_owned(),
             tpm2_luks: true,

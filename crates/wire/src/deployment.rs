@@ -1,4 +1,4 @@
-//! Deployments: requests in, requests and what was found out about them out.
+//! Deployment requests and their results.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use prost_types::Struct;
 use crate::text::{SHORT_CHARACTERS_MAX, bounded};
 use crate::{container, installation, json, source_request, step, time};
 
-/// Longest URL of an image or checksum file; what servers and proxies take.
+/// The length limit of an image or checksum URL, as in common servers and proxies.
 const URL_CHARACTERS_MAX: usize = 8192;
 
 /// Most root device hints; Ironic knows twelve.
@@ -99,7 +99,7 @@ fn checked_spec(
         "" => default_interface,
         name => name.parse()?,
     };
-    // What an installer installs is no image of a disk, and has rules of its own.
+    // An installer's source is not a disk image, and is validated separately.
     let installs = deploy_interface == DeployInterface::Anaconda;
     let image = spec.image.as_ref().filter(|_| !installs);
     let checked_image =
@@ -184,7 +184,7 @@ fn checked_partitions(
     }
 }
 
-/// The image as a message, whatever it is used for. A digest comes out as `os_hash_algo` and `os_hash_value`, whichever way it came in.
+/// The image as a message. A digest is always returned in `os_hash_algo` and `os_hash_value`.
 #[must_use]
 pub fn image_spec_to_proto(image: &ImageSpec) -> v1::ImageSpec {
     source_request::image_to_proto(image.into())
@@ -272,7 +272,7 @@ pub fn config_drive_files(files: BTreeMap<String, impl AsRef<[u8]>>) -> Vec<v1::
         .collect()
 }
 
-/// What the image cache made of a source, as a message.
+/// The prepared image as a message.
 #[must_use]
 pub fn resolved_image_to_proto(image: &ResolvedImage) -> v1::ResolvedImage {
     v1::ResolvedImage {
@@ -285,7 +285,7 @@ pub fn resolved_image_to_proto(image: &ResolvedImage) -> v1::ResolvedImage {
     }
 }
 
-/// What the image cache made of a source.
+/// The prepared image in a message.
 #[must_use]
 pub fn resolved_image_from_proto(image: v1::ResolvedImage) -> ResolvedImage {
     ResolvedImage {
@@ -298,7 +298,7 @@ pub fn resolved_image_from_proto(image: v1::ResolvedImage) -> ResolvedImage {
     }
 }
 
-/// How a disk was written, as a message.
+/// The write report as a message.
 #[must_use]
 pub fn write_report_to_proto(report: &WriteReport) -> v1::WriteReport {
     let milliseconds = report.duration_milliseconds;
@@ -321,7 +321,7 @@ pub fn write_report_to_proto(report: &WriteReport) -> v1::WriteReport {
     }
 }
 
-/// How a disk was written. A duration that is missing or below zero counts as none.
+/// The write report in a message. A missing or negative duration becomes zero.
 #[must_use]
 pub fn write_report_from_proto(report: v1::WriteReport) -> WriteReport {
     let duration = report.duration.unwrap_or_default();
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn every_wrong_image_is_refused_by_the_name_of_its_field() {
+    fn rejects_invalid_image_by_field() {
         type Change = fn(&mut v1::ImageSpec);
         let cases: &[(Change, &str, &str)] = &[
             (|image| image.source.clear(), "source", ""),
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_of_a_request_is_refused_by_its_field_too() {
+    fn rejects_other_invalid_fields() {
         let spec = v1::DeploymentSpec { deploy_interface: "iscsi".into(), ..image(|_| ()) };
         assert_eq!(refused(&spec), ("deployment.deploy_interface".into(), "iscsi".into()));
         let spec = v1::DeploymentSpec { image_download_source: "ftp".into(), ..image(|_| ()) };
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn formats_have_the_names_that_users_know() {
+    fn formats_use_conventional_names() {
         for (name, known) in [("gpt", "raw"), ("VPC", "vhd"), ("Qcow2", "qcow2"), ("", "")] {
             let spec = image(|image| image.disk_format = name.into());
             let checked = spec_from_proto(&spec, DeployInterface::Direct).unwrap();
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_for_partition_images_and_refused_by_their_field() {
+    fn validates_partition_layout() {
         let layout = v1::PartitionLayout { swap_mb: 512, ..Default::default() };
         let spec = v1::DeploymentSpec { partitions: Some(layout.clone()), ..image(|_| ()) };
         assert_eq!(refused(&spec).0, "deployment.partitions");
@@ -450,7 +450,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn requests_come_back(
+        fn requests_round_trip(
             checksum_file: bool,
             http: bool,
             user_data: Option<Vec<u8>>,
@@ -483,7 +483,7 @@ mod tests {
         }
 
         #[test]
-        fn reports_come_back(
+        fn reports_round_trip(
             device in ".{0,12}", image_bytes: u64, wire_bytes: u64, refused_chunks: u64,
             resumed_bytes: u64, duration_milliseconds: u64, agent_peak_rss_bytes: u64,
             root_uuid in proptest::option::of("[0-9a-f]{8}"),
@@ -496,7 +496,7 @@ mod tests {
         }
 
         #[test]
-        fn resolved_images_come_back(
+        fn resolved_images_round_trip(
             id in ".{0,12}", raw_hash_value in ".{0,12}", raw_size_bytes: u64, pack_size_bytes: u64,
         ) {
             let image = ResolvedImage {

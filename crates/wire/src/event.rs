@@ -24,10 +24,10 @@ pub fn to_proto(record: &EventRecord, stored: Bytes, hash: EventHash) -> v1::Eve
     }
 }
 
-/// The event for somebody who may not have its secrets: masked, if it holds any, in a record that can be read like every other.
+/// The event with any secrets masked. Its record remains decodable.
 ///
 /// # Errors
-/// [`Failure::Stored`] when the record is not a JSON object.
+/// [`Failure::Stored`] if the record is not a JSON object.
 pub fn masked(event: v1::Event) -> Result<v1::Event, Failure> {
     let record = masked_record(&event.record)?;
     let is_whole = serde_json::from_slice::<JsonMap>(&event.record).is_ok_and(|it| it == record);
@@ -58,10 +58,10 @@ pub fn from_proto(event: &v1::Event) -> Result<SealedEvent, Failure> {
 
 const SITE_CHANGED: &str = "cluster.site_changed";
 
-/// A stored record for a person to read: one JSON object, with its secrets masked as those of a node are.
+/// A stored record for display: a JSON object with its secrets masked.
 ///
 /// # Errors
-/// [`Failure::Stored`] when it is not a JSON object.
+/// [`Failure::Stored`] if it is not a JSON object.
 pub fn masked_record(stored: &[u8]) -> Result<JsonMap, Failure> {
     let record: JsonMap = serde_json::from_slice(stored).map_err(|error| Failure::Stored {
         what: format!("a record is not a JSON object: {error}"),
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn events_come_back() {
+    fn events_round_trip() {
         let sealed = sealed();
         let shown = to_proto(&sealed.record, sealed.bytes.clone().into(), sealed.hash);
         assert_eq!((shown.revision, shown.r#type.as_str()), (1, "cluster.initialised"));
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_for_a_person_holds_no_secret() {
+    fn masks_secrets_in_record() {
         let stored =
             br#"{"revision":7,"event":{"type":"node.created","data":{"spec":{"driver_info":
             {"redfish_address":"https://bmc","redfish_password":"hunter2"}}}}}"#;
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_not_have_secrets_is_told_that_they_were_masked() {
+    fn flags_masked_events() {
         let with = |record: &'static [u8]| v1::Event {
             record: Bytes::from_static(record),
             ..v1::Event::default()
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_event_is_told() {
+    fn rejects_damaged_event() {
         let sealed = sealed();
         let mut shown = to_proto(&sealed.record, sealed.bytes.clone().into(), sealed.hash);
         shown.hash = shown.hash.slice(..31);

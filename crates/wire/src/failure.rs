@@ -1,4 +1,4 @@
-//! The one map from what can go wrong to what a gRPC caller is told.
+//! Maps service errors to gRPC statuses.
 
 mod code;
 mod shortage;
@@ -20,76 +20,53 @@ pub const ERROR_DOMAIN: &str = "bessemer";
 /// The start of `caller` in a refusal by the rules for projects.
 const PROJECT_CALLER: &str = "project ";
 
-/// What went wrong with a request, in the terms of whoever answers it. Becomes a [`Status`] by `into`.
+/// The server-side error of a request. Converts into a [`Status`].
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum Failure {
     /// A value that cannot be accepted.
     #[error(transparent)]
     Invalid(#[from] Invalid),
-    /// Understood and refused.
+    /// A well-formed command that the domain rejected.
     #[error(transparent)]
     Rejected(#[from] Rejection),
     /// No such member of the Raft group.
     #[error("{message}")]
-    MemberNotFound {
-        /// As given.
-        id: u64,
-        /// In the ledger's words.
-        message: String,
-    },
+    MemberNotFound { id: u64, message: String },
     /// The id or address is another member's.
     #[error("{message}")]
     MemberTaken {
-        /// Whose it is.
+        /// The conflicting member.
         holder: u64,
-        /// The address that one has.
         address: String,
-        /// In the ledger's words.
         message: String,
     },
-    /// The member does not hold the log, or does not vote.
+    /// The member has not caught up, or is not a voter.
     #[error("{message}")]
     MemberNotReady {
-        /// Which.
         id: u64,
         /// Log entries that it lacks, if they are the reason.
         lag: Option<u64>,
-        /// In the ledger's words.
         message: String,
     },
-    /// Too few voters would be left to decide anything.
+    /// The remaining voters would have no quorum.
     #[error("{message}")]
     QuorumAtRisk {
-        /// Voters that would be left and answer.
+        /// The remaining voters that are reachable.
         up: Vec<u64>,
-        /// Voters that would be left and do not.
+        /// The remaining voters that are unreachable.
         down: Vec<u64>,
-        /// In the ledger's words.
         message: String,
     },
-    /// A change of members was not done in time.
+    /// A membership change timed out.
     #[error("{message}")]
-    ChangeUnfinished {
-        /// In the ledger's words.
-        message: String,
-    },
-    /// Some member runs a version that does not know what was asked.
+    ChangeUnfinished { message: String },
+    /// The request needs a feature level that some member lacks.
     #[error("{message}")]
-    NotYetSupported {
-        /// In the ledger's words.
-        message: String,
-    },
-    /// No member can be asked to commit now.
+    NotYetSupported { message: String },
     #[error("no leader is known; the members are electing one, or too few of them are up")]
     NoLeader,
-    /// It took too long.
     #[error("{operation} was not done within {limit:?}; retry with the same command id")]
-    TimedOut {
-        /// What was attempted.
-        operation: &'static str,
-        /// How long it was waited for.
-        limit: Duration,
-    },
+    TimedOut { operation: &'static str, limit: Duration },
     /// No online conductor can drive the node.
     #[error("no conductor that can drive node {node} is online; try again later")]
     NoConductorOnline {
@@ -101,33 +78,30 @@ pub enum Failure {
     NoImageCache {
         /// How many were tried.
         configured: usize,
-        /// What the last one said.
+        /// The error of the last cache tried.
         last: String,
     },
     /// A member cannot reach a conductor.
     #[error("this member cannot reach the conductor at {address}: {reason}")]
     ConductorUnreachable {
-        /// Where it is said to be.
+        /// The conductor's advertised address.
         address: String,
-        /// What went wrong.
         reason: String,
     },
-    /// Somebody else has the machine's serial console.
+    /// Another user has the machine's serial console open.
     #[error("{holder} has had the console of node {node} open for {}", quantity::duration(*held_for))]
     ConsoleInUse {
         /// Id of the node.
         node: String,
-        /// Who.
         holder: String,
-        /// For how long.
         held_for: Duration,
     },
-    /// The machine's serial console is not open, though the caller would have it so.
+    /// The serial console could not be opened, or was closed remotely.
     #[error("no console of node {node}: {reason}")]
     ConsoleClosed {
         /// Id of the node.
         node: String,
-        /// Why, and the way out if there is one.
+        /// The cause, with any remedy.
         reason: String,
     },
     /// An agent that came to the wrong conductor, or with the wrong token.
@@ -138,42 +112,27 @@ pub enum Failure {
         /// Id of the node.
         node: String,
     },
-    /// Nobody is known to be calling.
+    /// The caller has no valid credentials.
     #[error("{message}")]
-    Unauthenticated {
-        /// What was called.
-        what: String,
-        /// Why, and the way out.
-        message: String,
-    },
-    /// The caller is known and may not.
+    Unauthenticated { what: String, message: String },
+    /// The caller is authenticated, but lacks permission.
     #[error("{message}")]
-    PermissionDenied {
-        /// Who called.
-        who: String,
-        /// What was called.
-        what: String,
-        /// Why, and the way out.
-        message: String,
-    },
-    /// The caller asks too much at once.
+    PermissionDenied { who: String, what: String, message: String },
+    /// The caller has exceeded a rate limit.
     #[error("{message}")]
     RateLimited {
-        /// Who called, or from where.
+        /// The caller's identity or address.
         who: String,
-        /// What was called.
         what: String,
-        /// When the next call would come through.
+        /// The time until the next call would be accepted.
         retry_after: Duration,
-        /// The limit, and the way out.
         message: String,
     },
-    /// Events that were asked for are kept no more.
+    /// Retention has dropped the requested events.
     #[error(
         "{what} are no longer retained: by event_retention_days, history begins with revision {first} at this member"
     )]
     EventsDropped {
-        /// Which.
         what: String,
         /// The first revision that is kept.
         first: u64,
@@ -181,16 +140,16 @@ pub enum Failure {
     /// The member has stopped or is about to.
     #[error("this member is stopping; use another member")]
     Stopping,
-    /// What is stored cannot be used.
+    /// Stored data is unusable.
     #[error("stored data cannot be used: {what}")]
     Stored {
-        /// What was found, without what it holds.
+        /// Describes the problem without quoting the data.
         what: String,
     },
 }
 
 impl Failure {
-    /// Nothing of that identity or name.
+    /// No resource of this kind has the id or name `reference`.
     #[must_use]
     pub fn not_found(kind: &str, reference: &str) -> Self {
         Self::Rejected(Rejection::NotFound {
@@ -249,7 +208,7 @@ impl Failure {
         Some(retry_after.as_secs() + u64::from(retry_after.subsec_nanos() > 0))
     }
 
-    /// What `google.rpc.ErrorInfo` carries beside the reason, for programs.
+    /// The machine-readable metadata of `google.rpc.ErrorInfo`.
     fn metadata(&self) -> Vec<(&'static str, String)> {
         match self {
             Self::Invalid(invalid) => invalid_metadata(invalid),
@@ -341,7 +300,7 @@ pub fn invalid_field(status: &Status) -> Option<String> {
     info.metadata.remove("field").filter(|_| info.reason == ErrorCode::InvalidField.reason())
 }
 
-/// When a caller that asked too much may ask again, in whole seconds, as HTTP has it.
+/// The retry delay of a rate-limited call, in whole seconds for HTTP's `Retry-After`.
 #[must_use]
 pub fn retry_after_seconds(status: &Status) -> Option<u64> {
     let delay = status.get_details_retry_info()?.retry_delay?;
@@ -612,7 +571,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_can_read_what_would_be_allowed() {
+    fn metadata_lists_allowed_verbs() {
         let failure = Failure::Rejected(Rejection::IllegalTransition {
             node: "n".into(),
             state: ProvisionState::Active,
@@ -625,7 +584,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_can_read_why_a_node_is_left_as_it_is() {
+    fn metadata_explains_refused_node_change() {
         let marks = [
             (ErrorCode::InMaintenance, "fan"),
             (ErrorCode::NodeProtected, "db"),

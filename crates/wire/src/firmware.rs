@@ -6,7 +6,7 @@ use bessemer_proto::v1;
 
 use crate::{json, time};
 
-/// The firmware as a message, with when it was told and where that is in history.
+/// The firmware as a message, with the time and revision of its report.
 #[must_use]
 pub fn to_proto(firmware: Firmware, at: Timestamp, revision: Revision) -> v1::NodeFirmware {
     let components = firmware.components.into_iter().map(|component| v1::FirmwareComponent {

@@ -49,7 +49,7 @@ pub struct TextFormat {
 }
 
 impl TextFormat {
-    /// The marker's line, with its end.
+    /// The marker's line, including the newline.
     #[must_use]
     pub fn marker(self) -> String {
         format!("# format: {} {}\n", self.name, self.version)

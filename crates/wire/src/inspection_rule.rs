@@ -72,7 +72,7 @@ fn value_to_proto(value: &serde_json::Value) -> Option<prost_types::Value> {
     (!value.is_null()).then(|| json::value_to_proto(value))
 }
 
-/// Checks what the caller says of a rule.
+/// Validates a rule's spec.
 ///
 /// # Errors
 /// [`Invalid`] with the field's path from the request.

@@ -1,4 +1,4 @@
-//! Installers that machines boot, as deploy interface `anaconda` has them.
+//! The messages of the `anaconda` deploy interface.
 
 use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{
@@ -9,19 +9,19 @@ use bessemer_proto::v1;
 use crate::deployment::image_input;
 use crate::{source_request, time};
 
-/// What is installed, as the image of a request.
+/// The installation source as an image message.
 #[must_use]
 pub fn source_to_proto(source: &InstallSource) -> v1::ImageSpec {
     source_request::image_to_proto(source.into())
 }
 
-/// What the installer is told beside that, as a message.
+/// The installer's options as a message.
 #[must_use]
 pub fn options_to_proto(installation: &Installation) -> v1::AnacondaOptions {
     source_request::installer_to_proto(installation.into())
 }
 
-/// Checks what an installer is asked for.
+/// Validates an installation request.
 ///
 /// # Errors
 /// [`Invalid`] with the field's path from the deployment.
@@ -38,7 +38,7 @@ pub fn from_proto(spec: &v1::DeploymentSpec) -> Result<Installation, Invalid> {
     })
 }
 
-/// What an installer said last, as a message.
+/// The installer's report as a message.
 #[must_use]
 pub fn report_to_proto(report: &InstallerReport) -> v1::InstallerReport {
     v1::InstallerReport {
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_come_back_with_what_the_tree_has() {
+    fn round_trips_with_install_tree_defaults() {
         let checked = spec_from_proto(&tree(), DeployInterface::Anaconda).unwrap();
         let out = spec_to_proto(&checked);
         assert_eq!(out.kernel, "http://mirror/BaseOS/os/images/pxeboot/vmlinuz");
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_installer_cannot_do_is_refused_by_its_field() {
+    fn rejects_unsupported_installer_fields() {
         let image = |change: fn(&mut v1::ImageSpec)| {
             let mut spec = live();
             spec.image.iter_mut().for_each(change);

@@ -1,4 +1,4 @@
-//! What machines are made of.
+//! Hardware inventories.
 
 use bessemer_domain::model::node::{
     Disk, InterfaceDetails, Inventory, InventoryDetails, Neighbour, NetworkInterface, NumaNode,
@@ -158,7 +158,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn inventories_come_back(
+        fn inventories_round_trip(
             texts in proptest::collection::vec(".{0,6}", 5),
             cpu_count: u32,
             memory_bytes: u64,

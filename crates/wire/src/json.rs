@@ -7,13 +7,13 @@ use prost::Message;
 use prost_types::value::Kind;
 use prost_types::{ListValue, Struct, Value};
 
-/// Largest JSON object of a resource, encoded: what Ironic's database columns hold.
+/// The limit on a resource's encoded JSON object, as in Ironic's database columns.
 const OBJECT_BYTES_MAX: usize = 64 * 1024;
 
 /// Stands for the part of a stored object that is nested too deep for clients to decode.
 const TOO_DEEP: &str = "(nested too deep to be shown)";
 
-/// From here on, whole numbers that a double holds stand for others too: 2^53.
+/// 2^53, above which a double cannot represent every integer.
 const EXACT_INTEGERS_MAX: f64 = 9_007_199_254_740_992.0;
 
 /// The object as a message. A whole number beyond 2^53 comes out as the nearest double.
@@ -45,7 +45,7 @@ fn cut_off(value: &mut Value, levels: usize) {
     }
 }
 
-/// The value as a message, likewise.
+/// As [`to_proto`], for any value.
 #[must_use]
 pub fn value_to_proto(value: &serde_json::Value) -> Value {
     let kind = match value {
@@ -83,7 +83,7 @@ pub(crate) fn object_from_proto(field: &str, object: &Struct) -> Result<JsonMap,
     object_within(DEPTH_MAX, field, object)
 }
 
-/// The value in a message, likewise.
+/// As [`object_from_proto`], for any value.
 pub(crate) fn value_from_proto(field: &str, value: &Value) -> Result<serde_json::Value, Invalid> {
     value_within(DEPTH_MAX, field, value)
 }
@@ -114,7 +114,7 @@ fn value_within(levels: usize, field: &str, value: &Value) -> Result<serde_json:
     })
 }
 
-/// How many levels there may be within one of `levels`.
+/// The remaining depth after descending one level.
 fn below(levels: usize, field: &str) -> Result<usize, Invalid> {
     let too_deep = || Invalid::new(field, "…", format!("is nested deeper than {DEPTH_MAX} levels"));
     levels.checked_sub(1).ok_or_else(too_deep)
@@ -160,7 +160,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn objects_come_back(value in values()) {
+        fn objects_round_trip(value in values()) {
             let object = JsonMap::from_iter([("key".to_owned(), value)]);
             prop_assert_eq!(from_proto("extra", Some(&to_proto(&object))).unwrap(), object);
         }
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_json_does_not_know_is_refused_by_name() {
+    fn rejects_non_finite_numbers() {
         let value = Value { kind: Some(Kind::NumberValue(f64::NAN)) };
         let object = Struct { fields: [("speed".to_owned(), value)].into() };
         let error = from_proto("spec.extra", Some(&object)).unwrap_err();
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_nested_too_deep_is_refused() {
+    fn rejects_deep_nesting() {
         let nested = |levels: usize| {
             let within =
                 (1..levels).fold(serde_json::Value::Null, |value, level| match level % 2 {
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_that_is_too_large_is_refused() {
+    fn rejects_oversized_object() {
         let object = json!({"blob": "x".repeat(OBJECT_BYTES_MAX)}).as_object().unwrap().clone();
         let error = from_proto("spec.extra", Some(&to_proto(&object))).unwrap_err();
         assert_eq!(error.field, "spec.extra");

@@ -1,7 +1,7 @@
-//! Conversions between the protocol buffers and the domain, and the one map from errors to gRPC status.
+//! Conversions between protocol buffers and domain types, and from errors to gRPC statuses.
 //!
-//! Each module owns one family of messages. What comes from outside becomes a domain value or an `Invalid` that names
-//! the field as the caller wrote it; what goes out has its secrets masked.
+//! Each module covers one family of messages. Input becomes a domain value, or an `Invalid` that
+//! names the request's field. Output has its secrets masked.
 //!
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
 //! release; programs should use `bessemer-client` and `bessemer-proto`.

@@ -1,4 +1,4 @@
-//! Secrets in `driver_info` and `instance_info`: hidden on the way out, put back on the way in.
+//! Secrets in `driver_info` and `instance_info`: masked in responses, and restored in updates.
 
 use bessemer_domain::model::node::{FieldChange, JsonMap};
 use bessemer_domain::{CommandBody, Invalid};
@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use crate::redact;
 
-/// Stands for a secret. Sent back for a secret's key, it means the secret that is there.
+/// Replaces a secret in responses. In an update, it keeps the stored secret.
 pub const MASK: &str = "******";
 
-/// Whether what stands under a key is a secret.
+/// Whether the value of this key is a secret.
 #[must_use]
 pub fn is_secret(key: &str) -> bool {
     bessemer_domain::model::secret::is_secret_key(key)
@@ -89,10 +89,10 @@ pub(crate) fn unmasked(field: &str, given: JsonMap, current: &JsonMap) -> Result
         .collect()
 }
 
-/// The value with the secrets of `current`, which stands in the same place, where a mask was sent back.
+/// Replaces each mask in `value` with the secret at the same path in `current`.
 ///
 /// # Errors
-/// [`Invalid`] when there is no such secret: the caller would store the mask.
+/// [`Invalid`] if there is no such secret, because the mask itself would be stored.
 pub(crate) fn restored(
     field: &str,
     key: &str,
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_hidden_at_any_depth_and_nothing_else_is() {
+    fn masks_only_secrets_at_any_depth() {
         let info = object(&json!({
             "redfish_address": "https://bmc", "redfish_password": "hunter2", "ipmi_hex_kg_KEY": 7,
             "snmp": {"auth_token": "t", "port": 161}, "list": [{"secret": 1}, "x"],
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mask_sent_back_is_the_secret_that_is_there() {
+    fn restores_masked_secret() {
         let current = json!({"password": "hunter2", "list": [{"token": "t"}], "port": 1});
         let sent = json!({"password": MASK, "list": [{"token": MASK}], "port": 2});
         let back = restored("info", "info", sent, Some(&current)).unwrap();
@@ -163,14 +163,14 @@ mod tests {
     }
 
     #[test]
-    fn a_mask_of_nothing_is_refused_by_name() {
+    fn rejects_mask_without_stored_secret() {
         let sent = json!({"password": MASK});
         let error = restored("info", "info", sent, Some(&json!({}))).unwrap_err();
         assert_eq!(error.field, "info.password");
     }
 
     #[test]
-    fn six_stars_where_no_secret_is_are_six_stars() {
+    fn keeps_literal_mask_in_non_secret_key() {
         assert!(!holds_mask("description", &MASK.into()));
     }
 

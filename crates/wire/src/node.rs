@@ -13,8 +13,8 @@ use bessemer_proto::v1;
 use crate::text::{DESCRIPTION_CHARACTERS_MAX, bounded};
 use crate::{deployment, inventory, json, mask, plan, time};
 
-/// The node as a message: secrets masked, and with what it waits for and who drives it by `state`.
-/// Its progress is soft state and left unset.
+/// The node as a message, with secrets masked. `state` supplies its wait condition and conductor.
+/// Progress is soft state, and is left unset.
 #[must_use]
 pub fn to_proto(state: &State, node: &Node) -> v1::Node {
     v1::Node {
@@ -235,10 +235,10 @@ const fn power_to_proto(state: Option<PowerState>) -> v1::PowerState {
     }
 }
 
-/// The power state asked for.
+/// The requested power state.
 ///
 /// # Errors
-/// [`Invalid`] when it is none that is known.
+/// [`Invalid`] if it is unspecified or unknown.
 pub fn power_target_from_proto(target: i32) -> Result<PowerTarget, Invalid> {
     match v1::PowerTarget::try_from(target) {
         Ok(v1::PowerTarget::On) => Ok(PowerTarget::On),
@@ -258,10 +258,10 @@ pub fn power_target_from_proto(target: i32) -> Result<PowerTarget, Invalid> {
     }
 }
 
-/// Why the node is to be in maintenance; none when it is to leave it.
+/// The maintenance reason; `None` if the request ends maintenance.
 ///
 /// # Errors
-/// [`Invalid`] when the reason is too long.
+/// [`Invalid`] if the reason is too long.
 pub fn maintenance_from_proto(
     request: &v1::SetNodeMaintenanceRequest,
 ) -> Result<Option<String>, Invalid> {
@@ -274,14 +274,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn power_targets_are_read_and_others_named() {
+    fn parses_power_targets_and_rejects_others() {
         assert_eq!(power_target_from_proto(3), Ok(PowerTarget::Reboot));
         assert_eq!(power_target_from_proto(0).unwrap_err().field, "target");
         assert_eq!(power_target_from_proto(9).unwrap_err().value, "9");
     }
 
     #[test]
-    fn whether_disks_are_erased_is_told_as_it_was_given() {
+    fn erase_devices_round_trips() {
         for (given, told) in [(None, false), (Some(false), false), (Some(true), true)] {
             let spec =
                 v1::NodeSpec { driver: "fake".into(), erase_devices: given, ..Default::default() };

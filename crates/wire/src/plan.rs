@@ -29,13 +29,13 @@ pub(crate) fn to_proto(node: &Node, notes: &[(usize, String)]) -> Option<v1::Pla
     Some(v1::Plan { id: plan.id.to_string(), kind: plan.kind.to_string(), steps: steps.collect() })
 }
 
-/// Most steps that a cleaning is asked for; there are fewer.
+/// The limit on requested clean steps, which exceeds the number that exist.
 const CLEAN_STEPS_MAX: usize = 32;
 
-/// The steps that a cleaning is asked for.
+/// The requested clean steps.
 ///
 /// # Errors
-/// [`Invalid`] when one is unknown, or they are too many.
+/// [`Invalid`] if one is unknown, or there are too many.
 pub fn clean_steps_from_proto(request: &v1::CleanNodeRequest) -> Result<Vec<Step>, Invalid> {
     let count = request.clean_steps.len();
     if count > CLEAN_STEPS_MAX {
@@ -50,7 +50,7 @@ pub fn clean_steps_from_proto(request: &v1::CleanNodeRequest) -> Result<Vec<Step
     Ok(steps)
 }
 
-/// The steps of a runbook that a cleaning is to do.
+/// Converts a runbook's steps to clean steps.
 #[must_use]
 pub fn clean_steps_of_runbook(steps: Vec<RequestedStep>) -> Vec<Step> {
     let own = |step: RequestedStep| {

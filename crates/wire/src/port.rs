@@ -45,7 +45,7 @@ pub fn to_proto(port: &Port) -> v1::Port {
     }
 }
 
-/// Checks what the caller says of a port of `node`.
+/// Validates the spec of a port of `node`.
 ///
 /// # Errors
 /// [`Invalid`] with the field's path from `spec`.
@@ -138,7 +138,7 @@ pub(crate) fn physical_network(name: &str) -> Result<String, Invalid> {
     bounded("spec.physical_network", name, SHORT_CHARACTERS_MAX)
 }
 
-/// What a site takes a port, or a port group, for.
+/// Validates the category of a port or port group.
 pub(crate) fn category(name: &str) -> Result<String, Invalid> {
     bounded("spec.category", name, CATEGORY_CHARACTERS_MAX)
 }
@@ -154,7 +154,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn specs_come_back(node: u128, mac: [u8; 6], pxe_enabled: bool, physical_network in "[a-z]{0,9}") {
+        fn specs_round_trip(node: u128, mac: [u8; 6], pxe_enabled: bool, physical_network in "[a-z]{0,9}") {
             let spec = PortSpec {
                 node: NodeId::new(Uuid::from_u128(node)),
                 address: mac.map(|byte| format!("{byte:02X}")).join("-").parse().unwrap(),
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_mask_names_is_changed() {
+    fn updates_only_fields_in_mask() {
         let update = |paths: &[&str]| {
             changes_from_proto(&v1::UpdatePortRequest {
                 spec: Some(v1::PortSpec { physical_network: "p".into(), ..Default::default() }),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_address_is_named() {
+    fn rejects_invalid_address() {
         let spec = v1::PortSpec { address: "52:54".into(), ..Default::default() };
         let invalid = spec_from_proto(NodeId::new(Uuid::nil()), &spec).unwrap_err();
         assert_eq!((invalid.field.as_str(), invalid.value.as_str()), ("spec.address", "52:54"));

@@ -10,7 +10,7 @@ use crate::port::{category, physical_network};
 use crate::resource::metadata;
 use crate::text::{SHORT_CHARACTERS_MAX, bounded, optional};
 
-/// How ports share the traffic where nobody says it, as in Ironic.
+/// The default bonding mode, as in Ironic.
 const MODE: &str = "active-backup";
 
 /// The port group as a message.
@@ -35,7 +35,7 @@ pub fn to_proto(group: &Portgroup) -> v1::Portgroup {
     }
 }
 
-/// Checks what the caller says of a port group of `node`.
+/// Validates the spec of a port group of `node`.
 ///
 /// # Errors
 /// [`Invalid`] with the field's path from the request.

@@ -1,4 +1,4 @@
-//! Bytes, rates, durations and instants in words that fit a column.
+//! Compact formatting of sizes, rates, durations and times.
 
 use std::time::{Duration, SystemTime};
 
@@ -73,13 +73,13 @@ pub fn instant(at: Option<&Timestamp>) -> String {
     Timestamp { seconds: at.seconds, nanos }.to_string()
 }
 
-/// Part of a whole, rounded down so that 100 % means all of it. 0 of an unknown total.
+/// A percentage, rounded down so that 100 means complete. 0 if the total is unknown.
 #[must_use]
 pub fn percent(done: u64, total: u64) -> u64 {
     if total == 0 { 0 } else { (u128::from(done.min(total)) * 100 / u128::from(total)) as u64 }
 }
 
-/// How long the rest takes at this rate; none while rate or total is unknown.
+/// The estimated remaining time; `None` if the rate or total is unknown.
 #[must_use]
 pub fn remaining(done: u64, total: u64, bytes_per_second: u64) -> Option<Duration> {
     if bytes_per_second == 0 || total == 0 {
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn only_all_of_it_is_100_percent() {
+    fn percent_is_100_only_when_complete() {
         assert_eq!(percent(999, 1000), 99);
         assert_eq!(percent(1000, 1000), 100);
         assert_eq!(percent(5, 0), 0);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_takes_what_the_rate_says() {
+    fn estimates_remaining_time_from_rate() {
         assert_eq!(remaining(100, 400, 100), Some(Duration::from_secs(3)));
         assert_eq!(remaining(100, 401, 100), Some(Duration::from_secs(4)));
         assert_eq!(remaining(400, 400, 100), Some(Duration::ZERO));

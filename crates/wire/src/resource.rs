@@ -1,11 +1,10 @@
-//! What every resource carries, whatever kind it is of.
+//! The metadata that all resources have.
 
 use bessemer_domain::model::resource::{Resource, Spec};
 use bessemer_proto::v1;
 
 use crate::time;
 
-/// Its identity, name and times.
 pub(crate) fn metadata<S: Spec>(resource: &Resource<S>, name: &str) -> v1::Metadata {
     v1::Metadata {
         id: resource.id.to_string(),

@@ -14,7 +14,7 @@ use bessemer_proto::v1::health_check::{CallBack, Kind};
 use crate::text::{DESCRIPTION_CHARACTERS_MAX, SHORT_CHARACTERS_MAX, bounded};
 use crate::{deployment, spec, time};
 
-/// How long a machine has for its health check when the request does not say.
+/// The default timeout of a health check.
 const HEALTH_LIMIT_SECONDS_DEFAULT: u32 = 300;
 
 /// The rollout as a message, without its nodes.
@@ -51,7 +51,7 @@ fn health_check_to_proto(check: &HealthCheck) -> v1::HealthCheck {
     v1::HealthCheck { kind: Some(kind), limit_seconds: check.limit_seconds }
 }
 
-/// What must be so for a node to pass the check, and until when, for a person.
+/// A human-readable description of a check's condition and timeout.
 #[must_use]
 pub fn health_check_in_words(check: &v1::HealthCheck) -> String {
     let passed = match &check.kind {
@@ -102,7 +102,7 @@ pub fn whole_to_proto(state: &State, rollout: &Rollout) -> v1::Rollout {
     message
 }
 
-/// Where a node stands in a rollout, as [`Rollout::stages`] has it.
+/// One item of [`Rollout::stages`] as a message.
 #[must_use]
 pub fn node_to_proto(state: &State, (id, stage, reason): (NodeId, Stage, &str)) -> v1::RolloutNode {
     let name = state.node(id).and_then(|node| node.name.as_ref());
@@ -114,7 +114,7 @@ pub fn node_to_proto(state: &State, (id, stage, reason): (NodeId, Stage, &str)) 
     }
 }
 
-/// Checks what is asked for. `default_interface` is that of the nodes.
+/// Validates a rollout request. `default_interface` is that of its nodes.
 ///
 /// # Errors
 /// [`Invalid`] with the field's path from the request.
@@ -171,10 +171,10 @@ fn health_check_from_proto(given: &v1::HealthCheck) -> Result<HealthCheck, Inval
     Ok(HealthCheck { kind, limit_seconds })
 }
 
-/// What is said to be wrong with a node; none when it is said to be well.
+/// The reported failure; `None` for a healthy node.
 ///
 /// # Errors
-/// [`Invalid`] for `reason`, when both are said, or neither.
+/// [`Invalid`] for `reason`, unless exactly one of `healthy` and `reason` is set.
 pub fn failure_from_proto(report: &v1::ReportHealthRequest) -> Result<Option<String>, Invalid> {
     let reason = bounded("reason", &report.reason, DESCRIPTION_CHARACTERS_MAX)?;
     match (report.healthy, reason.is_empty()) {
@@ -185,7 +185,7 @@ pub fn failure_from_proto(report: &v1::ReportHealthRequest) -> Result<Option<Str
     }
 }
 
-/// 0 stands for what is usual.
+/// 0 selects the default.
 const fn or(given: u32, usual: u32) -> u32 {
     if given == 0 { usual } else { given }
 }

@@ -1,4 +1,4 @@
-//! The caller's part of a node: at creation whole, afterwards by the fields of a mask.
+//! Validates a node's spec: all of it at creation, and the selected fields in an update.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::text::{DESCRIPTION_CHARACTERS_MAX, SHORT_CHARACTERS_MAX, bounded, optional};
 use crate::{json, mask};
 
-/// Most paths of an update mask: more than a spec has fields, fewer than would hold anyone up.
+/// The limit on an update mask's paths: more than a spec has fields, but cheap to process.
 const MASK_PATHS_MAX: usize = 1000;
 
 /// The fields that `spec` in a mask stands for.
@@ -52,7 +52,7 @@ const SPEC_FIELDS: &[&str] = &[
     "console_enabled",
 ];
 
-/// The keys of `driver_info` that say to whom its secrets are sent.
+/// The keys of `driver_info` that determine which BMC receives its secrets.
 const DESTINATION: &[&str] = &["redfish_address", "redfish_verify_ca", "ipmi_address"];
 
 /// The name, or none when it is empty.
@@ -136,15 +136,15 @@ pub fn changes_from_proto(
             (_, None) => return Err(unknown(path)),
         }
     }
-    // A reason belongs to a mark, which must be there first.
+    // A reason can be set only after its flag.
     changes.sort_by_key(|change| {
         matches!(change, FieldChange::ProtectedReason(_) | FieldChange::RetiredReason(_))
     });
     Ok(changes)
 }
 
-/// Whether what an update says depends on the node as it is: `driver_info` and `instance_info` may hold masks of secrets
-/// that are to stay.
+/// Whether an update depends on the current node: `driver_info` and `instance_info` may contain
+/// masks that refer to stored secrets.
 #[must_use]
 pub fn depends_on_current(update: &v1::UpdateNodeRequest) -> bool {
     let paths = update.update_mask.as_ref().map_or(&[][..], |mask| &mask.paths);
@@ -156,11 +156,11 @@ pub fn depends_on_current(update: &v1::UpdateNodeRequest) -> bool {
     paths.iter().any(holds_secrets)
 }
 
-/// Refuses `changes`, which `update` asks for, when they have secrets of `driver_info` sent to another BMC and the update does not
-/// give these anew: who may set an address may not read there what others have set.
+/// Rejects an update that redirects `driver_info` to another BMC without supplying its secrets
+/// again. Otherwise a caller who may set the address could capture the stored secrets.
 ///
 /// # Errors
-/// [`Invalid`] naming the secret to give.
+/// [`Invalid`] naming the secret to supply.
 pub fn check_destination(
     update: &v1::UpdateNodeRequest,
     changes: &[FieldChange],
@@ -173,7 +173,7 @@ pub fn check_destination(
         }
         _ => false,
     });
-    // What replaces the whole object holds no mask.
+    // A replacement of the whole object contains no masks.
     let is_whole = changes.iter().any(|change| matches!(change, FieldChange::DriverInfo(_)));
     if !is_another || is_whole {
         return Ok(());
@@ -320,8 +320,8 @@ fn key_change(
     })
 }
 
-/// The whole object at once; key by key when a secret came back masked, so that a secret that another caller sets
-/// meanwhile is not undone with the one we read.
+/// Replaces the whole object. If it has masks, updates key by key instead, so that a concurrent
+/// change of a secret is not overwritten.
 fn driver_info_changes(
     given: Option<&Struct>,
     current: &NodeSpec,
@@ -365,7 +365,7 @@ fn boot_interface(spec: &v1::NodeSpec) -> Result<Option<BootInterface>, Invalid>
     }
 }
 
-/// How many there may be is the domain's to judge.
+/// The domain limits their number.
 fn traits(spec: &v1::NodeSpec) -> Result<BTreeSet<Trait>, Invalid> {
     traits_from_proto(&spec.traits)
 }
@@ -384,7 +384,7 @@ fn target_raid_config(spec: &v1::NodeSpec) -> Result<Option<RaidConfig>, Invalid
     RaidConfig::read(given).map_err(|invalid| invalid.under("spec"))
 }
 
-/// Kept as it was given, once it is known that the ramdisk can have it.
+/// Validated for the ramdisk, and stored unchanged.
 fn network_data(spec: &v1::NodeSpec) -> Result<JsonMap, Invalid> {
     let given = json::from_proto("spec.network_data", spec.network_data.as_ref())?;
     StaticNetwork::read(&given).map_err(|invalid| invalid.under("spec"))?;

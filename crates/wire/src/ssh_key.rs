@@ -82,7 +82,7 @@ mod tests {
     const KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAABAgMEBQYHCAkKCwwNDg8QERITFBUWFxgZGhscHR4f me@example";
 
     #[test]
-    fn whole_public_keys_are_taken() {
+    fn accepts_complete_public_keys() {
         let with_options = format!("no-pty {KEY}");
         assert_eq!(
             parse(&format!("# team\r\n{KEY}\r\n\n{with_options}")).unwrap(),
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn rejects_other_text() {
         for (text, reason) in [
             (&KEY[..60], "line 1"),
             ("-----BEGIN OPENSSH PRIVATE KEY-----", "private"),

@@ -1,4 +1,4 @@
-//! Steps of plug-ins: what operators ask for, and what agents offer.
+//! The steps that operators request, and those that agents' plug-ins offer.
 
 use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{
@@ -12,8 +12,9 @@ use crate::{json, mask};
 /// The interface that most steps belong to.
 const INTERFACE: &str = "deploy";
 
-/// How the names of Ironic's burn-in steps begin. They end by themselves, after a day unless told, so their limit is the longest
-/// one if the request has none. It becomes a part of the request: members of older versions decide alike.
+/// The prefix of Ironic's burn-in steps. They end by themselves, after a day by default, so their
+/// timeout defaults to the maximum. It is set in the request, so that older members decide
+/// identically.
 const BURN_IN: &str = "burnin_";
 
 pub(crate) fn requested_to_proto(step: &RequestedStep) -> v1::RequestedStep {
@@ -27,13 +28,13 @@ pub(crate) fn requested_to_proto(step: &RequestedStep) -> v1::RequestedStep {
     }
 }
 
-/// The same for somebody to look at: secrets among the arguments masked.
+/// The step as a message, with secret arguments masked.
 pub(crate) fn masked_to_proto(step: &RequestedStep) -> v1::RequestedStep {
     let args = mask::masked(&step.args);
     requested_to_proto(&RequestedStep { args, ..step.clone() })
 }
 
-/// The steps under `field`. Their names, sizes and priorities are the domain's to judge.
+/// Converts the steps under `field`. The domain validates their names, sizes and priorities.
 pub(crate) fn requested_from_proto(
     field: &str,
     steps: &[v1::RequestedStep],
@@ -44,7 +45,7 @@ pub(crate) fn requested_from_proto(
     })
 }
 
-/// The same for a list in which a step without a priority comes where it stands.
+/// As [`requested_from_proto`], but a missing priority is derived from the step's position.
 pub(crate) fn ordered_from_proto(
     field: &str,
     steps: &[v1::RequestedStep],
@@ -53,7 +54,7 @@ pub(crate) fn ordered_from_proto(
     converted(field, steps, |place| Ok(below(place)))
 }
 
-/// The steps that a service is asked for. Whether they are any, and where they may be, is the domain's to judge.
+/// Converts the requested service steps. The domain validates their number and order.
 ///
 /// # Errors
 /// [`Invalid`] with the field's path from the request.
@@ -123,7 +124,7 @@ fn name_from_proto(step: &v1::RequestedStep) -> Result<String, Invalid> {
     if FirmwareStep::is_name(&full) {
         return Ok(full);
     }
-    // Universal steps belong to none.
+    // Universal steps have no interface.
     let is_universal = UniversalStep::named(&step.step).is_some() && step.interface == "power";
     if is_universal || ["", INTERFACE].contains(&step.interface.as_str()) {
         return Ok(step.step.clone());
@@ -156,7 +157,7 @@ pub fn offered_to_proto(step: &OfferedStep) -> v1::OfferedStep {
     }
 }
 
-/// A step of a plug-in in a message. An argument of a type that is not known here can be given no value, so it is left out.
+/// The offered step in a message. Arguments of unknown types cannot be set, and are omitted.
 #[must_use]
 pub fn offered_from_proto(step: v1::OfferedStep) -> OfferedStep {
     let args = step.args.into_iter().filter_map(|(name, argument)| {
@@ -186,7 +187,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn requests_come_back(
+        fn requests_round_trip(
             step in "[a-z_]{1,8}", version in ".{0,6}", priority: u32, limit in 0_u64..9,
         ) {
             let request = RequestedStep {
@@ -200,7 +201,7 @@ mod tests {
         }
 
         #[test]
-        fn offers_come_back(
+        fn offers_round_trip(
             name in ".{0,6}", description in ".{0,6}", priority: u32, repeatable: bool, required: bool,
             kind in 0..ArgumentType::ALL.len(), argument in ".{0,6}",
         ) {
@@ -226,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burn_in_has_time() {
+    fn burn_in_defaults_to_longest_timeout() {
         let limit = |limit_seconds| {
             let step = v1::RequestedStep {
                 step: "burnin_cpu".into(),
@@ -239,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_refused_by_the_place_of_its_step() {
+    fn reports_index_of_invalid_step() {
         let step =
             || v1::RequestedStep { step: "a".into(), priority: Some(90), ..Default::default() };
         let cases = [

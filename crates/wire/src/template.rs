@@ -19,7 +19,7 @@ pub fn to_proto(template: &Template) -> v1::Template {
     }
 }
 
-/// What the caller said of it, with its secrets.
+/// The spec as a message, with its secrets unmasked.
 #[must_use]
 pub fn spec_to_proto(spec: &TemplateSpec) -> v1::TemplateSpec {
     v1::TemplateSpec {
@@ -36,7 +36,7 @@ pub fn spec_to_proto(spec: &TemplateSpec) -> v1::TemplateSpec {
     }
 }
 
-/// Checks what the caller says of a list of steps.
+/// Validates a template's spec.
 ///
 /// # Errors
 /// [`Invalid`] with the field's path from the request.

@@ -1,4 +1,4 @@
-//! Texts that callers write: how long they may be, and what they name.
+//! Length limits and parsing for text fields.
 
 use std::str::FromStr;
 
@@ -19,7 +19,7 @@ pub(crate) fn bounded(field: &str, text: &str, characters_max: usize) -> Result<
     Ok(text.to_owned())
 }
 
-/// What the text names; none when it is empty.
+/// Parses a text field; `None` if it is empty.
 pub(crate) fn optional<T: FromStr<Err = Invalid>>(
     field: &str,
     text: &str,

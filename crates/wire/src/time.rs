@@ -17,7 +17,7 @@ pub fn to_proto(at: Timestamp) -> prost_types::Timestamp {
     }
 }
 
-/// The same point in time as the domain has it: cut to microseconds, and to 1970 when it is before.
+/// Converts to the domain's time: truncated to microseconds, and no earlier than 1970.
 #[must_use]
 pub fn from_proto(at: &prost_types::Timestamp) -> Timestamp {
     let seconds = u64::try_from(at.seconds).unwrap_or_default();
@@ -33,13 +33,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_timestamp_comes_back(micros: u64) {
+        fn timestamps_round_trip(micros: u64) {
             let at = Timestamp::from_micros(micros);
             prop_assert_eq!(from_proto(&to_proto(at)), at);
         }
 
         #[test]
-        fn what_is_before_1970_is_cut_to_its_first_second(seconds in i64::MIN..0, nanos: i32) {
+        fn clamps_times_before_1970(seconds in i64::MIN..0, nanos: i32) {
             let at = from_proto(&prost_types::Timestamp { seconds, nanos });
             prop_assert!(at.as_micros() < 3 * MICROS_PER_SECOND, "{}", at);
         }

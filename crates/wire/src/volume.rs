@@ -28,7 +28,7 @@ pub fn connector_to_proto(connector: &VolumeConnector) -> v1::VolumeConnector {
     }
 }
 
-/// Checks what the caller says of a volume connector of `node`.
+/// Validates the spec of a volume connector of `node`.
 ///
 /// # Errors
 /// [`Invalid`] with the field's path from the request.
@@ -63,8 +63,8 @@ pub fn target_to_proto(target: &VolumeTarget) -> v1::VolumeTarget {
     }
 }
 
-/// Checks what the caller says of a volume target of `node`. `current` are the properties that it has: a secret that comes back
-/// masked stays as it is.
+/// Validates the spec of a volume target of `node`. Masked secrets keep their values from the
+/// `current` properties.
 ///
 /// # Errors
 /// [`Invalid`] with the field's path from the request.

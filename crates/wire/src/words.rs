@@ -1,12 +1,12 @@
-//! What an event means, in words for a person. Pure: from the stored record alone, and tolerant of kinds it does not
-//! know, which newer clusters may have.
+//! Human-readable descriptions of events. They depend only on the stored record, and tolerate
+//! unknown event types from newer clusters.
 
 use bessemer_domain::model::operation::OperationKind;
 use serde_json::Value;
 
 use crate::quantity;
 
-/// What happened, in one line without the subject.
+/// Describes an event in one line, without its subject.
 #[must_use]
 #[expect(clippy::too_many_lines, reason = "an arm for each kind of event")]
 pub fn describe(kind: &str, data: &Value) -> String {
@@ -267,7 +267,7 @@ fn managed(data: &Value) -> String {
     }
 }
 
-/// What is to be deployed.
+/// Describes a deployment request.
 fn requested(data: &Value) -> String {
     let spec =
         |field: &str| data.pointer(&format!("/deployment/spec/{field}")).and_then(Value::as_str);
@@ -296,7 +296,7 @@ fn of_allocation(kind: &str, data: &Value) -> String {
     }
 }
 
-/// What happened to something that is what its caller says of it.
+/// Describes an event of a spec-only resource.
 fn of_resource(kind: &str, data: &Value) -> Option<String> {
     let (resource, what) = kind.split_once('.')?;
     let verb = match what {
@@ -312,7 +312,7 @@ fn of_resource(kind: &str, data: &Value) -> Option<String> {
     Some(format!("{resource} {}{verb}", name.map(|name| format!("{name} ")).unwrap_or_default()))
 }
 
-/// What happened to a rollout.
+/// Describes an event of a rollout.
 fn of_rollout(kind: &str, data: &Value) -> String {
     let text = |path| data.pointer(path).and_then(Value::as_str).unwrap_or("?");
     let count = |path| data.pointer(path).and_then(Value::as_array).map_or(0, Vec::len);
@@ -335,7 +335,7 @@ fn of_rollout(kind: &str, data: &Value) -> String {
 /// Longest result of a plug-in that is shown in a line; `-o json` has all of it.
 const RESULT_CHARACTERS_MAX: usize = 120;
 
-/// What a step found out or did, where that is worth a word.
+/// Describes a step's result, if it is of interest.
 fn result(result: &Value) -> String {
     let data = result.get("data").unwrap_or(&Value::Null);
     let number = |key: &str| data.get(key).and_then(Value::as_u64).unwrap_or_default();
@@ -368,7 +368,7 @@ fn result(result: &Value) -> String {
     }
 }
 
-/// Why the power is another one, where nobody asked for it.
+/// The suffix for a power change that Bessemer did not request.
 fn cause(data: &Value) -> &'static str {
     if data["cause"] == "outside" { ", changed outside" } else { "" }
 }
@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_of_a_bmc_reads_as_a_sentence() {
+    fn describes_bmc_requests() {
         let blinking = json!({"change": {"type": "indicator", "data": "blinking"}});
         assert_eq!(
             describe("node.management_requested", &blinking),
@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_from_the_future_is_shown_as_it_is() {
+    fn shows_unknown_event_type_verbatim() {
         assert_eq!(describe("node.cloned", &json!({"from": "m1"})), r#"{"from":"m1"}"#);
         assert_eq!(describe("node.cloned", &Value::Null), "node.cloned");
     }

@@ -9,7 +9,6 @@ macro_rules! error_codes {
         pub enum ErrorCode { $($(#[$doc])* $variant),+ }
 
         impl ErrorCode {
-            /// All of them.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
             /// The `reason` of `google.rpc.ErrorInfo`.

@@ -1,4 +1,4 @@
-//! What comes in as a spec or an update, and what must not.
+//! Tests for the validation of specs and updates.
 
 use serde_json::json;
 
@@ -38,7 +38,7 @@ fn driver_info(value: &Value) -> v1::NodeSpec {
 }
 
 #[test]
-fn only_what_the_mask_names_changes() {
+fn updates_only_fields_in_mask() {
     let spec = v1::NodeSpec { owner: "blue".into(), description: "x".into(), ..Default::default() };
     let changes = update(&["name", "spec.owner"], spec).unwrap();
     let name = NodeName::try_new("web-1").unwrap();
@@ -46,7 +46,7 @@ fn only_what_the_mask_names_changes() {
 }
 
 #[test]
-fn the_whole_spec_is_every_field() {
+fn mask_spec_covers_every_field() {
     let spec = v1::NodeSpec { driver: "fake".into(), ..Default::default() };
     assert_eq!(
         update(&["spec"], spec.clone()).unwrap().len(),
@@ -76,7 +76,7 @@ fn one_key_is_set_or_removed_even_with_dots_in_it() {
 }
 
 #[test]
-fn a_secret_sent_back_masked_is_not_touched() {
+fn keeps_masked_secret() {
     let spec = driver_info(&json!({"address": "https://other", "password": MASK}));
     let changes = update(&["spec.driver_info"], spec).unwrap();
     let expected = [
@@ -97,7 +97,7 @@ fn a_new_secret_replaces_the_old_one() {
 }
 
 #[test]
-fn a_secret_goes_to_another_bmc_only_when_it_is_given_again() {
+fn changing_bmc_requires_secret_again() {
     let current = NodeSpec {
         driver: "redfish".into(),
         driver_info: object(&json!({
@@ -143,7 +143,7 @@ fn a_secret_goes_to_another_bmc_only_when_it_is_given_again() {
 }
 
 #[test]
-fn a_mask_where_no_secret_was_is_refused() {
+fn rejects_mask_without_stored_secret() {
     let spec = driver_info(&json!({"token": MASK}));
     assert_eq!(update(&["spec.driver_info"], spec).unwrap_err().field, "spec.driver_info.token");
     let new = v1::NodeSpec { driver: "fake".into(), ..driver_info(&json!({"token": MASK})) };
@@ -151,7 +151,7 @@ fn a_mask_where_no_secret_was_is_refused() {
 }
 
 #[test]
-fn what_cannot_be_updated_is_named() {
+fn rejects_unknown_mask_paths() {
     for path in ["status", "spec.", "spec.uuid", "spec.extra.", "spec.owner.x", "version", ""] {
         let invalid = update(&[path], v1::NodeSpec::default()).unwrap_err();
         assert_eq!((invalid.field.as_str(), invalid.value.as_str()), ("update_mask", path));
@@ -179,7 +179,7 @@ fn wrong_values_are_named_by_their_path() {
 }
 
 #[test]
-fn a_name_may_be_absent_and_must_be_a_name() {
+fn validates_optional_name() {
     assert_eq!(name_from_proto(""), Ok(None));
     assert_eq!(name_from_proto("a b").unwrap_err().field, "name");
 }
