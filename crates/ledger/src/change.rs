@@ -122,7 +122,7 @@ fn count(members: &[MemberId]) -> String {
 fn behind(up: bool, lag: Option<u64>) -> String {
     match (up, lag) {
         (false, _) => "it does not answer the leader".to_owned(),
-        (true, None) => "it holds nothing of the log yet".to_owned(),
+        (true, None) => "it has no log entries yet".to_owned(),
         (true, Some(lag)) => format!("it lacks {lag} log entries"),
     }
 }

@@ -40,7 +40,7 @@ pub(crate) fn give_to_owner(dir: &Path, owner: &Metadata) -> io::Result<()> {
 pub(crate) fn check_whole(dir: &Path) -> io::Result<()> {
     if dir.join(RESTORING).exists() {
         return Err(io::Error::other(
-            "a backup is being restored into it; if that was cut off, empty the directory and restore again",
+            "a backup is being restored into it; if that was interrupted, empty the directory and restore again",
         ));
     }
     Ok(())

@@ -151,7 +151,7 @@ impl Bootstrap {
             let mut request = Request::new(message);
             request.set_timeout(ROLE_TIMEOUT);
             let admitted = client.admit(request).await;
-            admitted.map_err(|status| format!("member {id} to take part: {}", status.message()))?;
+            admitted.map_err(|status| format!("member {id} to join: {}", status.message()))?;
         }
         self.admit_self().await?;
         let members: BTreeMap<_, _> = self
@@ -218,9 +218,9 @@ fn verdict(roles: &BTreeMap<MemberId, Result<Role, String>>, is_first: bool) -> 
     let waits: Vec<_> = roles
         .iter()
         .filter_map(|(id, told)| match told {
-            Ok(Role::Unconfirmed) => Some(format!("a leader, which member {id} does not know")),
+            Ok(Role::Unconfirmed) => Some(format!("member {id} to find a leader")),
             Ok(_) => None,
-            Err(reason) => Some(format!("an answer of member {id} ({reason})")),
+            Err(reason) => Some(format!("a response from member {id} ({reason})")),
         })
         .collect();
     match (waits.is_empty(), is_first) {

@@ -205,9 +205,7 @@ impl Changer {
         }
         let stored = &metrics.membership_config;
         if stored.log_id() != metrics.committed_membership_config.log_id() {
-            return Err(AttemptError::Transient(
-                "the change before this one to be committed".to_owned(),
-            ));
+            return Err(AttemptError::Transient("the previous change to be committed".to_owned()));
         }
         let group = group_of(&metrics);
         let heard = |id: &MemberId| is_heard(&metrics, *id, since.elapsed());
@@ -259,14 +257,14 @@ impl Changer {
             fit.min_by_key(|voter| observed.lags.get(voter).copied().unwrap_or(u64::MAX));
         successor
             .copied()
-            .ok_or_else(|| AttemptError::Transient("a voter that can take the lead".to_owned()))
+            .ok_or_else(|| AttemptError::Transient("a voter that can become leader".to_owned()))
     }
 
     /// Transfers leadership. Never returns `Ok`: the caller retries, and the new leader confirms
     /// the result.
     async fn hand_over(&self, to: MemberId, deadline: Instant) -> Result<Changed, AttemptError> {
         self.until_ready(to, deadline).await?;
-        tracing::info!(%to, "handing over the lead");
+        tracing::info!(%to, "transferring leadership");
         let triggered = self.route.raft.trigger().transfer_leader(to).await;
         triggered.map_err(|fatal| stopped(&fatal))?;
         let me = self.route.member_id;
@@ -281,7 +279,7 @@ impl Changer {
         };
         // The retry checks the leader in either case.
         let _ = tokio::time::timeout_at(until, followed).await;
-        Err(AttemptError::Transient(format!("member {to} to take the lead")))
+        Err(AttemptError::Transient(format!("member {to} to become leader")))
     }
 
     /// Appends the membership to the log, and waits for the commit.

@@ -80,7 +80,7 @@ impl MemberIdentity {
         }
         let admission = match recorded {
             Some(_) => Admission::Admitted,
-            None => Admission::Waits("the other members' answer".to_owned()),
+            None => Admission::Waits("the other members to respond".to_owned()),
         };
         Ok(Self {
             dir: dir.into(),
@@ -129,7 +129,7 @@ impl MemberIdentity {
     pub(crate) fn waits_for(&self, what: String) {
         self.admission.send_if_modified(|admission| match admission {
             Admission::Waits(before) if *before != what => {
-                tracing::warn!(member.id = %self.member_id, "not taking part yet: waiting for {what}");
+                tracing::warn!(member.id = %self.member_id, "not admitted to the cluster yet: waiting for {what}");
                 *before = what;
                 true
             }

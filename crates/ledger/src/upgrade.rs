@@ -63,7 +63,7 @@ impl Upgrade {
                 Ok(_) => {}
                 Err(status) => {
                     let reason = status.message();
-                    tracing::debug!(reason, %level, "the feature level stays as it is");
+                    tracing::debug!(reason, %level, "cannot query all feature levels");
                 }
             }
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -38,7 +38,7 @@ pub enum Damage {
     #[error("line 1 is not the header of a backup: {reason}")]
     Header { reason: String },
     /// The file is truncated.
-    #[error("it ends before {missing}; it was not written to its end, or cut off")]
+    #[error("it ends before {missing}; the file is incomplete or truncated")]
     Short { missing: String },
     /// An event is corrupt.
     #[error("event {revision} (line {line}) is damaged: {reason}")]
@@ -47,7 +47,7 @@ pub enum Damage {
     #[error("the state (line {line}) is damaged: {reason}")]
     State { line: u64, reason: String },
     /// The file's checksum does not match.
-    #[error("its SHA-256 is {found}, and {expected} was written into it")]
+    #[error("its SHA-256 is {found}, but its trailer has {expected}")]
     Digest {
         /// The digest in the trailer.
         expected: String,
@@ -198,7 +198,7 @@ impl<R: BufRead> Lines<R> {
         let refuse = |reason: String| Damage::State { line: self.line, reason };
         let state = State::decode(&line).map_err(|error| refuse(error.to_string()))?;
         if state.tip() != tip {
-            return Err(refuse("it is the state at another event".to_owned()));
+            return Err(refuse("it does not match the last event".to_owned()));
         }
         Ok(state)
     }

@@ -124,7 +124,7 @@ struct Sink {
 impl Sink {
     fn send(&self, slice: Bytes) -> io::Result<()> {
         let sent = self.slices.blocking_send(slice);
-        sent.map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the reader has left"))
+        sent.map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the reader disconnected"))
     }
 }
 

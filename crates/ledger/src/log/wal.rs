@@ -236,7 +236,7 @@ impl State {
         if let Some(payload) = &slot.payload {
             return Ok(payload.clone());
         }
-        let file = self.files.get(&slot.segment).ok_or_else(|| damaged("its file is gone"))?;
+        let file = self.files.get(&slot.segment).ok_or_else(|| damaged("its file is missing"))?;
         slot.stored
             .decode(file.read(slot.stored.offset_bytes, slot.stored.length_bytes)?)
             .map_err(|error| located(&format!("entry {}", slot.id.index), &error))

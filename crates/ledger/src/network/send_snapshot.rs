@@ -61,13 +61,13 @@ pub(super) async fn send(
     let call = client.install_snapshot(ReceiverStream::new(outgoing));
     let mut replies = within(PROGRESS_TIMEOUT, call).await?.into_inner();
     let Reply::AfterRevision(after) = reply(&mut replies, PROGRESS_TIMEOUT).await? else {
-        return Err(Status::internal("the member answered the header with something else"));
+        return Err(Status::internal("unexpected reply to the snapshot's header"));
     };
     send_events(&parts, store, Revision(after), snapshot.record.tip.revision).await?;
     send_state(&parts, file).await?;
     put(&parts, Part::End(true)).await?;
     let Reply::Response(response) = reply(&mut replies, INSTALL_TIMEOUT).await? else {
-        return Err(Status::internal("the member answered the end with something else"));
+        return Err(Status::internal("unexpected reply to the snapshot's last message"));
     };
     serde_json::from_slice(&response).map_err(|error| Status::internal(error.to_string()))
 }

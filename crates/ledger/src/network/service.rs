@@ -244,7 +244,7 @@ impl pb::raft_service_server::RaftService for PeerService {
             .map_err(|error| Status::invalid_argument(format!("command: {error}")))?;
         let committed = self.proposer.propose(commands, true).await.map_err(|refused| {
             Status::unavailable(match refused {
-                Refused::NotLeader => "this member does not lead".to_owned(),
+                Refused::NotLeader => "this member is not the leader".to_owned(),
                 Refused::Failed(error) => error.to_string(),
             })
         })?;
@@ -269,7 +269,7 @@ impl pb::raft_service_server::RaftService for PeerService {
                 self.awaited.note(index);
                 Ok(Response::new(pb::ReadIndexResponse { log_index: Some(index) }))
             }
-            Err(Failure::Transient) => Err(Status::unavailable("this member does not lead")),
+            Err(Failure::Transient) => Err(Status::unavailable("this member is not the leader")),
             Err(Failure::Stopped(reason)) => Err(Status::unavailable(reason)),
         }
     }
@@ -295,7 +295,7 @@ impl pb::raft_service_server::RaftService for PeerService {
         self.check(&request)?;
         let metrics = self.route.raft.metrics().borrow_watched().clone();
         if metrics.current_leader != Some(self.route.member_id) {
-            return Err(Status::unavailable("this member does not lead"));
+            return Err(Status::unavailable("this member is not the leader"));
         }
         to_message(&known_members(&metrics, metrics.current_leader)).map(Response::new)
     }
@@ -358,7 +358,7 @@ fn stopped(error: impl fmt::Display) -> Status {
 async fn next(messages: &mut Streaming<pb::SnapshotMessage>) -> Result<Part, Status> {
     let message = messages.message().await?;
     let part = message.and_then(|message| message.part);
-    part.ok_or_else(|| Status::invalid_argument("the snapshot ended before its end"))
+    part.ok_or_else(|| Status::invalid_argument("the snapshot stream ended early"))
 }
 
 async fn reply(
@@ -366,7 +366,7 @@ async fn reply(
     reply: Reply,
 ) -> Result<(), Status> {
     let sent = replies.send(Ok(pb::SnapshotReply { reply: Some(reply) })).await;
-    sent.map_err(|_| Status::cancelled("the leader has left"))
+    sent.map_err(|_| Status::cancelled("the leader disconnected"))
 }
 
 async fn write(

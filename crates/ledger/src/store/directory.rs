@@ -25,10 +25,7 @@ impl Released {
 }
 
 impl Drop for Released {
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "what is dropped cannot await; there is a deadline"
-    )]
+    #[expect(clippy::disallowed_methods, reason = "drop cannot await, and the wait is bounded")]
     fn drop(&mut self) {
         let Ok(file) = File::open(&self.locked) else { return };
         let deadline = Instant::now() + RELEASE_LIMIT;

@@ -159,13 +159,13 @@ impl Store {
             .filter(|before| before.record.meta.last_log_id > record.meta.last_log_id)
         {
             fs::remove_file(from)
-                .map_err(|error| tree.io("cannot remove a snapshot that came late", &error))?;
+                .map_err(|error| tree.io("cannot remove an outdated snapshot", &error))?;
             return Ok(newer.clone());
         }
         let path = self.tree().dir().join(&record.file);
         fs::rename(from, &path)
             .and_then(|()| File::open(self.tree().dir())?.sync_all())
-            .map_err(|error| tree.io("cannot name a snapshot", &error))?;
+            .map_err(|error| tree.io("cannot rename a snapshot", &error))?;
         // The events must be durable before the record that refers to them.
         self.recent.all_written()?;
         self.history.sync()?;
@@ -225,7 +225,8 @@ impl IncomingSnapshot {
     pub(crate) fn write(&mut self, slice: &[u8]) -> io::Result<()> {
         self.received_bytes += slice.len() as u64;
         if self.received_bytes > self.record.size_bytes {
-            let reason = format!("more than the announced {} bytes came", self.record.size_bytes);
+            let reason =
+                format!("received more than the announced {} bytes", self.record.size_bytes);
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
         self.file.write_all(slice)
@@ -235,7 +236,7 @@ impl IncomingSnapshot {
     pub(crate) fn finish(self) -> io::Result<SnapshotFile> {
         if self.received_bytes != self.record.size_bytes {
             let reason = format!(
-                "{} of the announced {} bytes came",
+                "received only {} of the announced {} bytes",
                 self.received_bytes, self.record.size_bytes
             );
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason));

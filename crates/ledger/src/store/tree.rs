@@ -282,7 +282,7 @@ impl Tree {
     }
 
     fn malformed(&self, key: &[u8]) -> StoreError {
-        let reason = "it is absent or not of a known form".to_owned();
+        let reason = "it is missing or malformed".to_owned();
         self.corrupt(format!("key {}", hex::encode(key)), reason)
     }
 }
