@@ -262,7 +262,7 @@ impl Process {
             let print = for_each_line(stdout, &mut on_line);
             let read_stderr = for_each_line(stderr, |line| {
                 let line = masked(line, &secrets);
-                tracing::info!(%line, "program says");
+                tracing::info!(%line, "child process wrote to stderr");
                 last_words.push(line.as_bytes());
             });
             let end = async {
