@@ -58,7 +58,7 @@ impl Monitor {
         let expires_at = Gauge::<u64, AtomicU64>::default();
         self.registry.register(
             "certificate_expires_timestamp_seconds",
-            "When the certificate ends",
+            "Expiry time of the certificate",
             expires_at.clone(),
         );
         let others = std::mem::replace(&mut self.refresh, Box::new(|| ()));

@@ -55,7 +55,7 @@ impl Default for Config {
 #[derive(Debug, thiserror::Error)]
 pub enum TelemetryError {
     /// The filter does not parse.
-    #[error("log filter `{filter}` is wrong")]
+    #[error("log filter `{filter}` is invalid")]
     Filter {
         filter: String,
         #[source]

@@ -128,6 +128,6 @@ async fn dial(config: Arc<ClientConfig>, uri: &Uri) -> io::Result<TlsStream<TcpS
     connection.set_nodelay(true)?;
     let connector = TlsConnector::from(config);
     connector.connect(name, connection).await.map_err(|error| {
-        io::Error::new(error.kind(), format!("no TLS with {host}:{port}: {error}"))
+        io::Error::new(error.kind(), format!("TLS handshake with {host}:{port} failed: {error}"))
     })
 }

@@ -102,8 +102,7 @@ impl Transport {
     ) -> Listener {
         let acceptor = self.0.as_ref().map(|secure| {
             let server_configs = secure.server_configs.as_ref();
-            let server_configs =
-                server_configs.expect("who listens by TLS was opened as a service");
+            let server_configs = server_configs.expect("a TLS listener has a service's transport");
             TlsAcceptor::from(Arc::clone(protocol(server_configs)))
         });
         Listener { tcp, slots, acceptor, handshakes: FuturesUnordered::new() }
