@@ -143,10 +143,10 @@ fn parse(text: &str) -> Result<Entries, String> {
         match entry(line) {
             Ok((digest, entry)) => {
                 if entries.insert(digest, entry).is_some() {
-                    problems.push(format!("has a token twice, again in line {number}"));
+                    problems.push(format!("has a duplicate token in line {number}"));
                 }
             }
-            Err(reason) => problems.push(format!("is wrong in line {number}: {reason}")),
+            Err(reason) => problems.push(format!("is invalid in line {number}: {reason}")),
         }
     }
     if problems.is_empty() { Ok(entries) } else { Err(problems.join("; ")) }
