@@ -148,7 +148,7 @@ fn parse(text: &str) -> Result<Vec<Key>, String> {
         }
         match key(line) {
             Some(new) if keys.iter().any(|key| key.id == new.id) => {
-                problems.push(format!("has the name of another key in line {number}"));
+                problems.push(format!("has a duplicate key name in line {number}"));
             }
             Some(new) => keys.push(new),
             None => problems.push(format!(
