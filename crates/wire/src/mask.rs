@@ -123,7 +123,7 @@ pub(crate) fn restored(
                 Invalid::new(
                     field,
                     MASK,
-                    "is the mask of a secret that is not there; give the secret",
+                    "is the mask of a secret, but none is stored; give the secret",
                 )
             })
         }

@@ -163,7 +163,7 @@ fn health_check_from_proto(given: &v1::HealthCheck) -> Result<HealthCheck, Inval
         Some(Kind::Command(name)) => HealthCheckKind::Command(short("health_check.command", name)?),
         Some(Kind::CallBack(CallBack {})) => HealthCheckKind::CallBack {},
         None => {
-            let reason = "is without its kind: url, command or call_back";
+            let reason = "needs a kind: url, command or call_back";
             return Err(Invalid::new("health_check", "", reason));
         }
     };

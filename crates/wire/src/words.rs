@@ -45,8 +45,8 @@ pub fn describe(kind: &str, data: &Value) -> String {
             "stops publishing events".to_owned()
         }
         "conductor.publishing_changed" => "publishes events".to_owned(),
-        "conductor.drain_started" => "hands its nodes over".to_owned(),
-        "conductor.drain_ended" => "gets nodes again".to_owned(),
+        "conductor.drain_started" => "drain started".to_owned(),
+        "conductor.drain_ended" => "drain ended".to_owned(),
         "node.updated" => "name or spec changed".to_owned(),
         "node.deleted" => "no longer managed".to_owned(),
         "node.claimed" => {
@@ -194,14 +194,14 @@ pub fn describe(kind: &str, data: &Value) -> String {
             format!("conductor came up at {}", address.unwrap_or("?"))
         }
         "conductor.lost" => "conductor was lost: its lease ran out".to_owned(),
-        "conductor.unregistered" => "conductor went away".to_owned(),
+        "conductor.unregistered" => "conductor unregistered".to_owned(),
         "allocation.created"
         | "allocation.grouped"
         | "allocation.expiry_changed"
         | "allocation.expired" => of_allocation(kind, data),
         _ if kind.starts_with("rollout.") => of_rollout(kind, data),
-        "node.allocated" => format!("given to allocation {}", text("allocation")),
-        "node.returned" => "given back by its allocation".to_owned(),
+        "node.allocated" => format!("assigned to allocation {}", text("allocation")),
+        "node.returned" => "released by its allocation".to_owned(),
         _ => of_resource(kind, data).unwrap_or_else(|| match data {
             Value::Null => kind.to_owned(),
             data => data.to_string(),
@@ -321,7 +321,7 @@ fn of_rollout(kind: &str, data: &Value) -> String {
             let (nodes, skipped) = (count("/plan/nodes"), count("/plan/skipped"));
             format!("to {} {nodes} nodes; {skipped} are not touched", text("/spec/verb"))
         }
-        ("rollout.node_begun", ..) => format!("comes to node {}", text("/node")),
+        ("rollout.node_begun", ..) => format!("started node {}", text("/node")),
         ("rollout.node_ended", None, _) => format!("done with node {}", text("/node")),
         ("rollout.node_ended", Some(_), _) => {
             format!("node {} failed: {}", text("/node"), text("/failure"))
