@@ -95,7 +95,6 @@ pub enum CommandBody {
     },
     /// Adds the agent's own steps to a `custom-agent` deployment.
     ExtendPlan {
-        /// The node.
         node: NodeId,
         /// Epoch of the conductor's claim.
         epoch: u64,
@@ -106,10 +105,7 @@ pub enum CommandBody {
     },
     /// Moves a node from `enroll` to `available` unverified, as Ironic does for clients below API
     /// version 1.11.
-    MakeAvailable {
-        /// The node.
-        node: NodeId,
-    },
+    MakeAvailable { node: NodeId },
     /// Enrols a node.
     CreateNode {
         /// The new node's id.
@@ -123,7 +119,6 @@ pub enum CommandBody {
     },
     /// Updates a node's caller-supplied fields.
     UpdateNode {
-        /// The node.
         node: NodeId,
         /// If set, the command is rejected unless this is the current version.
         expected_version: Option<u64>,
@@ -132,14 +127,12 @@ pub enum CommandBody {
     },
     /// Deletes a node.
     DeleteNode {
-        /// The node.
         node: NodeId,
         /// If set, the command is rejected unless this is the current version.
         expected_version: Option<u64>,
     },
     /// Starts a provision verb.
     Provision {
-        /// The node.
         node: NodeId,
         /// If set, the command is rejected unless this is the current version.
         expected_version: Option<u64>,
@@ -148,7 +141,6 @@ pub enum CommandBody {
     },
     /// Requests a power change.
     SetPower {
-        /// The node.
         node: NodeId,
         /// If set, the command is rejected unless this is the current version.
         expected_version: Option<u64>,
@@ -163,7 +155,6 @@ pub enum CommandBody {
     },
     /// Requests a change of the indicator LED, virtual media, boot mode or Secure Boot.
     SetManagement {
-        /// The node.
         node: NodeId,
         /// If set, the command is rejected unless this is the current version.
         expected_version: Option<u64>,
@@ -172,7 +163,6 @@ pub enum CommandBody {
     },
     /// Sets (`Some(reason)`) or clears maintenance.
     SetMaintenance {
-        /// The node.
         node: NodeId,
         /// If set, the command is rejected unless this is the current version.
         expected_version: Option<u64>,
@@ -188,7 +178,6 @@ pub enum CommandBody {
     },
     /// Updates a port's caller-supplied fields.
     UpdatePort {
-        /// The port.
         port: PortId,
         /// If set, the command is rejected unless this is the current version.
         expected_version: Option<u64>,
@@ -196,10 +185,7 @@ pub enum CommandBody {
         changes: Vec<PortChange>,
     },
     /// Deletes a port.
-    DeletePort {
-        /// The port.
-        port: PortId,
-    },
+    DeletePort { port: PortId },
     /// Creates, updates or deletes a port group.
     Portgroup(Edit<PortgroupSpec>),
     /// Creates, updates or deletes a volume target.
@@ -219,7 +205,6 @@ pub enum CommandBody {
     },
     /// Replaces an allocation's name and `extra`.
     UpdateAllocation {
-        /// The allocation.
         allocation: AllocationId,
         /// If set, the command is rejected unless this is the current version.
         expected_version: Option<u64>,
@@ -229,10 +214,7 @@ pub enum CommandBody {
         extra: JsonMap,
     },
     /// Deletes an allocation and releases its node.
-    DeleteAllocation {
-        /// The allocation.
-        allocation: AllocationId,
-    },
+    DeleteAllocation { allocation: AllocationId },
     /// Creates a deploy template or a runbook.
     CreateTemplate {
         /// The new template's id.
@@ -242,7 +224,6 @@ pub enum CommandBody {
     },
     /// Replaces the spec of a deploy template or a runbook.
     UpdateTemplate {
-        /// The template.
         template: TemplateId,
         /// If set, the command is rejected unless this is the current version.
         expected_version: Option<u64>,
@@ -250,10 +231,7 @@ pub enum CommandBody {
         spec: Box<TemplateSpec>,
     },
     /// Deletes a deploy template or a runbook.
-    DeleteTemplate {
-        /// The template.
-        template: TemplateId,
-    },
+    DeleteTemplate { template: TemplateId },
     /// Creates an inspection rule.
     CreateInspectionRule {
         /// The new rule's id.
@@ -263,7 +241,6 @@ pub enum CommandBody {
     },
     /// Replaces the spec of an inspection rule.
     UpdateInspectionRule {
-        /// The rule.
         rule: InspectionRuleId,
         /// If set, the command is rejected unless this is the current version.
         expected_version: Option<u64>,
@@ -271,10 +248,7 @@ pub enum CommandBody {
         spec: Box<InspectionRuleSpec>,
     },
     /// Deletes an inspection rule.
-    DeleteInspectionRule {
-        /// The rule.
-        rule: InspectionRuleId,
-    },
+    DeleteInspectionRule { rule: InspectionRuleId },
     /// Starts a rollout.
     CreateRollout {
         /// The new rollout's id.
@@ -289,16 +263,13 @@ pub enum CommandBody {
     },
     /// Pauses, resumes or aborts a rollout.
     SteerRollout {
-        /// The rollout.
         rollout: RolloutId,
         /// The requested action.
         verb: RolloutVerb,
     },
     /// A conductor reports the health check of a node that a rollout has deployed.
     ReportHealth {
-        /// The rollout.
         rollout: RolloutId,
-        /// The node.
         node: NodeId,
         /// The conductor that ran the check.
         conductor: ConductorId,
@@ -309,51 +280,40 @@ pub enum CommandBody {
     },
     /// An external caller reports the health of a node that a rollout has deployed.
     CallBack {
-        /// The rollout.
         rollout: RolloutId,
-        /// The node.
         node: NodeId,
         /// The failure, or `None` if the node is healthy.
         failure: Option<String>,
     },
     /// Registers a conductor at its start.
     RegisterConductor {
-        /// The conductor.
         conductor: ConductorId,
         /// The conductor's incarnation, group, hardware types and address.
         registration: Box<Registration>,
     },
     /// Unregisters a conductor that shuts down cleanly.
     UnregisterConductor {
-        /// The conductor.
         conductor: ConductorId,
         /// The conductor's incarnation.
         incarnation: Incarnation,
     },
     /// The leader reports that a conductor's lease has expired.
     ExpireConductor {
-        /// The conductor.
         conductor: ConductorId,
         /// The conductor's incarnation.
         incarnation: Incarnation,
     },
     /// Drains a conductor: it hands over its nodes and gets no new ones until it is resumed.
     DrainConductor {
-        /// The conductor.
         conductor: ConductorId,
         /// Drain even if some nodes have no other conductor.
         force: bool,
     },
     /// Ends a drain, so that the conductor gets nodes again.
-    ResumeConductor {
-        /// The conductor.
-        conductor: ConductorId,
-    },
+    ResumeConductor { conductor: ConductorId },
     /// A conductor claims a node.
     ClaimNode {
-        /// The node.
         node: NodeId,
-        /// The conductor.
         conductor: ConductorId,
         /// The conductor's incarnation.
         incarnation: Incarnation,
@@ -361,18 +321,15 @@ pub enum CommandBody {
     /// A conductor releases a node that the ring has assigned to another one. It has stopped acting
     /// on the machine.
     ReleaseNode {
-        /// The node.
         node: NodeId,
         /// Epoch of the conductor's claim.
         epoch: u64,
     },
     /// A conductor reports a step's status.
     ReportStep {
-        /// The node.
         node: NodeId,
         /// Epoch of the conductor's claim.
         epoch: u64,
-        /// The plan.
         plan: PlanId,
         /// The step's index in the plan.
         index: usize,
@@ -381,7 +338,6 @@ pub enum CommandBody {
     },
     /// A conductor is about to execute a power request that must not be repeated.
     BeginPower {
-        /// The node.
         node: NodeId,
         /// Epoch of the conductor's claim.
         epoch: u64,
@@ -390,7 +346,6 @@ pub enum CommandBody {
     },
     /// A conductor reports the result of a power request, or an observed power state.
     ReportPower {
-        /// The node.
         node: NodeId,
         /// Epoch of the conductor's claim.
         epoch: u64,
@@ -402,7 +357,6 @@ pub enum CommandBody {
     },
     /// A conductor reports the result of a management request.
     ReportManagement {
-        /// The node.
         node: NodeId,
         /// Epoch of the conductor's claim.
         epoch: u64,
@@ -413,7 +367,6 @@ pub enum CommandBody {
     },
     /// A conductor polled the power of a node that it owns, and the result differs from the record.
     SyncPower {
-        /// The node.
         node: NodeId,
         /// The node's version before the poll. The reading is stale if the version has changed.
         version: u64,
@@ -428,14 +381,12 @@ pub enum CommandBody {
     },
     /// A conductor is about to reboot the machine into a new agent.
     ResetAgent {
-        /// The node.
         node: NodeId,
         /// Epoch of the conductor's claim.
         epoch: u64,
     },
     /// Writes an image to an `available` machine ahead of its deployment.
     StageImage {
-        /// The node.
         node: NodeId,
         /// If set, the command is rejected unless this is the current version.
         expected_version: Option<u64>,
@@ -444,7 +395,6 @@ pub enum CommandBody {
     },
     /// A conductor reports that an idle agent has timed out.
     ExpireIdleAgent {
-        /// The node.
         node: NodeId,
         /// Epoch of the conductor's claim.
         epoch: u64,
@@ -453,7 +403,6 @@ pub enum CommandBody {
     },
     /// A deployed system called a conductor after its first boot.
     ReportBoot {
-        /// The node.
         node: NodeId,
         /// The deployment that installed the system.
         deployment: CommandId,
@@ -462,18 +411,13 @@ pub enum CommandBody {
     },
     /// A conductor read a changed overall health from the BMC of a node that it owns.
     SyncHealth {
-        /// The node.
         node: NodeId,
-        /// The conductor.
         conductor: ConductorId,
-        /// Its incarnation.
         incarnation: Incarnation,
-        /// The health.
         health: MachineHealth,
     },
     /// A conductor reports facts about the machine.
     RecordMachine {
-        /// The node.
         node: NodeId,
         /// Epoch of the conductor's claim.
         epoch: u64,
@@ -489,7 +433,6 @@ pub enum CommandBody {
     },
     /// An agent looked up its node.
     BindAgent {
-        /// The node.
         node: NodeId,
         /// SHA-256 of the new token, hexadecimal.
         token_digest: String,
@@ -498,7 +441,6 @@ pub enum CommandBody {
     },
     /// An installer fetched its kickstart, or reports its progress.
     ReportInstaller {
-        /// The node.
         node: NodeId,
         /// SHA-256 of the token in the kickstart, hexadecimal.
         token_digest: String,
@@ -509,7 +451,6 @@ pub enum CommandBody {
     },
     /// A conductor reports that a part of a step is done.
     RecordCheckpoint {
-        /// The node.
         node: NodeId,
         /// Epoch of the conductor's claim.
         epoch: u64,
@@ -522,7 +463,6 @@ pub enum CommandBody {
     },
     /// Checks a deployment, cleans a `manageable` node, and deploys it.
     ProvideAndDeploy {
-        /// The node.
         node: NodeId,
         /// If set, the command is rejected unless this is the current version.
         expected_version: Option<u64>,
@@ -531,7 +471,6 @@ pub enum CommandBody {
     },
     /// Records an observation of a machine.
     Observe {
-        /// The node.
         node: NodeId,
         /// Epoch of the conductor's claim.
         epoch: u64,
@@ -540,7 +479,6 @@ pub enum CommandBody {
     },
     /// Accepts another machine or board for a node.
     AcceptMachine {
-        /// The node.
         node: NodeId,
         /// The version that the caller read.
         expected_version: Option<u64>,
@@ -553,7 +491,6 @@ pub enum CommandBody {
     },
     /// Releases nodes after a restore.
     ReleaseHolds {
-        /// The nodes.
         nodes: Vec<NodeId>,
         /// Whether their pending work continues. Otherwise that is cancelled.
         resume: bool,
@@ -561,12 +498,7 @@ pub enum CommandBody {
         keep_available: bool,
     },
     /// An order for a node or a rollout, with its [`Terms`].
-    WithTerms {
-        /// The order.
-        order: Box<Self>,
-        /// Its terms.
-        terms: Box<Terms>,
-    },
+    WithTerms { order: Box<Self>, terms: Box<Terms> },
     /// Sets the site's default for `automated_clean`.
     SetAutomatedClean {
         /// Whether nodes without a setting of their own are cleaned.
@@ -588,27 +520,21 @@ pub enum CommandBody {
         digest: String,
     },
     /// Removes an offline conductor.
-    ForgetConductor {
-        /// The conductor.
-        conductor: ConductorId,
-    },
+    ForgetConductor { conductor: ConductorId },
     /// Records whether a conductor publishes events.
     AnnouncePublishing {
-        /// The conductor.
         conductor: ConductorId,
         /// The servers that it publishes to, if any.
         target: Option<PublishTarget>,
     },
     /// Records where a conductor accepts boot reports.
     AnnounceHttpUrl {
-        /// The conductor.
         conductor: ConductorId,
         /// The base URL of its `[http]`, if it has one.
         url: Option<String>,
     },
     /// Attaches a tenant's Neutron port.
     AttachVif {
-        /// The node.
         node: NodeId,
         /// The Neutron port, and the port or port group that it must go to, if any.
         vif: Vif,
@@ -617,7 +543,6 @@ pub enum CommandBody {
     },
     /// Detaches a tenant's Neutron port.
     DetachVif {
-        /// The node.
         node: NodeId,
         /// The UUID of the Neutron port.
         id: String,
@@ -631,16 +556,12 @@ pub enum CommandBody {
     },
     /// Postpones the expiry of allocations.
     RenewAllocations {
-        /// The allocations.
         allocations: BTreeSet<AllocationId>,
         /// The new period; by default, each allocation's own.
         ttl_seconds: Option<u32>,
     },
     /// Deletes several allocations, or none.
-    DeleteAllocations {
-        /// The allocations.
-        allocations: BTreeSet<AllocationId>,
-    },
+    DeleteAllocations { allocations: BTreeSet<AllocationId> },
     /// The leader ends allocations that it has found overdue.
     ExpireAllocations {
         /// The allocations. One that was renewed or deployed since then stays.

@@ -39,7 +39,7 @@ impl Indexes {
         self.update_bmc(node.id, None, Some(&node.spec));
         self.identify(node.id, None, node.system_uuid());
         self.recount(None, Some(node.provision.state));
-        self.offer(node.id, node.place_in_line());
+        self.offer(node.id, node.offer_key());
     }
 
     pub(crate) fn remove_node(&mut self, node: &Node) {

@@ -43,12 +43,7 @@ pub enum Observation {
         note: String,
     },
     /// A random secret for the URLs of a deployment or, without one, of the deploy ramdisk.
-    UrlSecret {
-        /// The deployment.
-        deployment: Option<CommandId>,
-        /// The secret.
-        secret: String,
-    },
+    UrlSecret { deployment: Option<CommandId>, secret: String },
     /// A move of the ports outside of a plan has ended.
     NetworkMoved {
         /// The move.
@@ -58,7 +53,6 @@ pub enum Observation {
     },
     /// The machine's disks, as the agent of this boot has found them.
     Surveyed {
-        /// The survey.
         survey: Survey,
         /// The disks of earlier surveys that it lacks, and that a cleaning must still find.
         missing: Vec<Disk>,

@@ -173,7 +173,7 @@ impl fmt::Display for LinkKey {
 
 impl LinkKey {
     /// The name of the key's field, and its value.
-    pub(crate) fn told(&self) -> (&'static str, String) {
+    pub(crate) fn describe(&self) -> (&'static str, String) {
         let field = if matches!(self, Self::Address(_)) { "address" } else { "name" };
         (field, self.to_string())
     }
@@ -190,7 +190,7 @@ impl Spec for PortSpec {
     }
 
     fn told(key: &LinkKey) -> (&'static str, String) {
-        key.told()
+        key.describe()
     }
 
     fn named(reference: &str) -> Option<LinkKey> {

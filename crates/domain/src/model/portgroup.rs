@@ -48,7 +48,7 @@ impl Spec for PortgroupSpec {
     }
 
     fn told(key: &LinkKey) -> (&'static str, String) {
-        key.told()
+        key.describe()
     }
 
     fn named(reference: &str) -> Option<LinkKey> {

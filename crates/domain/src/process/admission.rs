@@ -85,7 +85,7 @@ impl AdmissionQueue {
 
     /// Updates the node's slot request; `None` withdraws it. Returns whether the node may proceed,
     /// and the node that is granted the slot that this one released, if any.
-    pub(crate) fn ask(
+    pub(crate) fn request(
         &mut self,
         node: NodeId,
         request: Option<SlotRequest<'_>>,
@@ -254,42 +254,42 @@ mod tests {
     #[test]
     fn slots_are_granted_in_request_order_and_held_until_plan_ends() {
         let mut admission = admission(2);
-        assert_eq!(admission.ask(node(1), Some(deploy(1, ""))), (true, None));
-        assert_eq!(admission.ask(node(2), Some(deploy(2, ""))), (true, None));
+        assert_eq!(admission.request(node(1), Some(deploy(1, ""))), (true, None));
+        assert_eq!(admission.request(node(2), Some(deploy(2, ""))), (true, None));
         for n in [3, 4] {
-            assert_eq!(admission.ask(node(n), Some(deploy(n, ""))), (false, None));
+            assert_eq!(admission.request(node(n), Some(deploy(n, ""))), (false, None));
             assert_eq!(
-                admission.ask(node(n), Some(deploy(n, ""))),
+                admission.request(node(n), Some(deploy(n, ""))),
                 (false, None),
                 "repeated request"
             );
         }
-        assert_eq!(admission.ask(node(1), Some(deploy(1, ""))), (true, None));
+        assert_eq!(admission.request(node(1), Some(deploy(1, ""))), (true, None));
         let places: Vec<_> = admission.positions(9).collect();
         let (kind, waiting, at_once) = (PlanKind::Deploy, 2, 2);
         let place = |n, position| QueuePosition { node: node(n), kind, position, waiting, at_once };
         assert_eq!(places, [place(3, 1), place(4, 2)]);
-        assert_eq!(admission.ask(node(1), None), (true, Some(node(3))));
-        assert_eq!(admission.ask(node(3), Some(deploy(3, ""))), (true, None));
+        assert_eq!(admission.request(node(1), None), (true, Some(node(3))));
+        assert_eq!(admission.request(node(3), Some(deploy(3, ""))), (true, None));
         assert_eq!(queued_nodes(&admission), [node(4)]);
         // A node that withdrew its request is skipped.
-        assert_eq!(admission.ask(node(4), None), (true, None));
-        assert_eq!(admission.ask(node(2), None), (true, None));
+        assert_eq!(admission.request(node(4), None), (true, None));
+        assert_eq!(admission.request(node(2), None), (true, None));
     }
 
     #[test]
     fn slots_are_granted_round_robin_among_owners() {
         let mut admission = admission(1);
-        assert!(admission.ask(node(1), Some(deploy(1, "ada"))).0);
+        assert!(admission.request(node(1), Some(deploy(1, "ada"))).0);
         for n in 2..=5 {
-            admission.ask(node(n), Some(deploy(n, "ada")));
+            admission.request(node(n), Some(deploy(n, "ada")));
         }
         for n in 6..=7 {
-            admission.ask(node(n), Some(deploy(n, "bob")));
+            admission.request(node(n), Some(deploy(n, "bob")));
         }
         assert_eq!(queued_nodes(&admission), [2, 6, 3, 7, 4, 5].map(node));
         let mut served = vec![node(1)];
-        while let (_, Some(next)) = admission.ask(*served.last().unwrap(), None) {
+        while let (_, Some(next)) = admission.request(*served.last().unwrap(), None) {
             served.push(next);
         }
         assert_eq!(served, [1, 2, 6, 3, 7, 4, 5].map(node));
@@ -299,11 +299,11 @@ mod tests {
     fn started_plan_bypasses_queue_but_counts_towards_limit() {
         let mut admission = admission(1);
         let begun = |n| Some(SlotRequest { is_begun: true, ..deploy(n, "") });
-        assert_eq!(admission.ask(node(1), begun(1)), (true, None));
-        assert_eq!(admission.ask(node(2), begun(2)), (true, None));
-        assert_eq!(admission.ask(node(3), Some(deploy(3, ""))), (false, None));
-        assert_eq!(admission.ask(node(1), None), (true, None), "still at the limit");
-        assert_eq!(admission.ask(node(2), None), (true, Some(node(3))));
+        assert_eq!(admission.request(node(1), begun(1)), (true, None));
+        assert_eq!(admission.request(node(2), begun(2)), (true, None));
+        assert_eq!(admission.request(node(3), Some(deploy(3, ""))), (false, None));
+        assert_eq!(admission.request(node(1), None), (true, None), "still at the limit");
+        assert_eq!(admission.request(node(2), None), (true, Some(node(3))));
     }
 
     #[test]
@@ -315,20 +315,20 @@ mod tests {
             ..deploy(n, "")
         };
         let verify = |n: u128| SlotRequest { kind: PlanKind::Verify, ..deploy(n, "") };
-        assert!(admission.ask(node(1), Some(deploy(1, ""))).0);
-        assert!(admission.ask(node(2), Some(clean(2))).0);
-        assert!(!admission.ask(node(3), Some(deploy(3, ""))).0);
-        assert!(admission.ask(node(4), Some(verify(4))).0);
+        assert!(admission.request(node(1), Some(deploy(1, ""))).0);
+        assert!(admission.request(node(2), Some(clean(2))).0);
+        assert!(!admission.request(node(3), Some(deploy(3, ""))).0);
+        assert!(admission.request(node(4), Some(verify(4))).0);
         // The end of a cleaning frees no deployment slot.
-        assert_eq!(admission.ask(node(2), Some(deploy(2, ""))), (false, None));
-        assert_eq!(admission.ask(node(1), Some(clean(1))), (true, Some(node(3))));
+        assert_eq!(admission.request(node(2), Some(deploy(2, ""))), (false, None));
+        assert_eq!(admission.request(node(1), Some(clean(1))), (true, Some(node(3))));
     }
 
     proptest! {
         /// For any sequence of requests: the limit is never exceeded, no node waits while a slot is
         /// free, and every waiting node has a reported position.
         #[test]
-        fn ask_never_leaks_or_overcommits_slots(
+        fn request_never_leaks_or_overcommits_slots(
             at_once in 1_usize..4,
             asked in prop::collection::vec((0_u128..12, 0_u8..3, prop::bool::ANY), 0..200),
         ) {
@@ -336,7 +336,7 @@ mod tests {
             let mut holders = BTreeSet::new();
             for (n, owner, wants) in asked {
                 let owner = owner.to_string();
-                let (may, next) = admission.ask(node(n), wants.then(|| deploy(n, &owner)));
+                let (may, next) = admission.request(node(n), wants.then(|| deploy(n, &owner)));
                 holders.remove(&node(n));
                 holders.extend((wants && may).then_some(node(n)));
                 holders.extend(next);

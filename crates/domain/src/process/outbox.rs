@@ -23,8 +23,9 @@ pub const CURSOR_STREAM: &str = "BESSEMER_CURSORS";
 /// Precedes an event's subject in [`CURSOR_STREAM`].
 pub const CURSOR_PREFIX: &str = "cursors.";
 
-/// The site's stream has a `max_bytes` this far above its limit, at which publishers pause. A server
-/// that reaches `max_bytes` can drop the oldest message, even with the policy `discard: new`.
+/// The site's stream has a `max_bytes` this far above its limit, at which publishers pause. A
+/// server that reaches `max_bytes` can drop the oldest message, even with the policy
+/// `discard: new`.
 pub const LIMIT_MARGIN_BYTES: i64 = 64 << 20;
 
 /// The description of a stream whose `max_bytes` a host manager has set, and not an operator.

@@ -46,7 +46,6 @@ pub struct Difference {
 pub struct UnwantedTask {
     /// The epoch of the claim under which the task was started.
     pub epoch: u64,
-    /// The plan.
     pub plan: PlanId,
     /// The step's index in the plan.
     pub index: usize,
@@ -101,7 +100,7 @@ impl Workload {
         let wanted = node
             .filter(|_| self.holds_lease)
             .and_then(|node| effect(state, node, &self.conductor, self.incarnation));
-        let (has_slot, next) = self.admission.ask(id, slot_request(node, wanted.as_ref()));
+        let (has_slot, next) = self.admission.request(id, slot_request(node, wanted.as_ref()));
         let running = self.running.get(&id).map(|(_, effect)| effect);
         let waits = running.zip(wanted.as_ref()).is_some_and(|(old, new)| must_finish(old, new));
         let wanted = wanted.filter(|effect| has_slot || !matches!(effect, Effect::RunStep { .. }));

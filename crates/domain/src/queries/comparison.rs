@@ -18,7 +18,7 @@ pub const CHECKSUM: &str = "image checksum";
 pub struct Comparison {
     /// The parts that differ.
     pub different: Vec<&'static str>,
-    /// The parts that the record of the system does not tell.
+    /// The parts that are missing from the record of the system.
     pub unknown: Vec<&'static str>,
 }
 
@@ -110,7 +110,7 @@ fn same_checksum(
         request.running_digest,
         raw.map(|it| it.raw_hash_value.as_str()),
     ];
-    // The length of a digest tells its algorithm.
+    // The length of a digest identifies its algorithm.
     known.into_iter().flatten().find(|it| it.len() == wanted.len()).map(|it| it == wanted)
 }
 
@@ -134,8 +134,8 @@ fn digest(checksum: &ImageChecksum) -> Option<&str> {
     if let ImageChecksum::Digest { value, .. } = checksum { Some(value) } else { None }
 }
 
-/// The record does not tell a template's steps from the request's, so only a missing one of the
-/// request is a difference. A rebuild does not repeat a step that deletes volumes.
+/// The record does not distinguish a template's steps from the request's, so only a missing step of
+/// the request is a difference. A rebuild does not repeat a step that deletes volumes.
 fn same_steps(request: Request<'_>, running: &DeploymentSpec) -> Option<bool> {
     let steps = |spec: &DeploymentSpec| {
         spec.deploy_steps.iter().filter(|it| !it.deletes_volumes()).cloned().collect::<Vec<_>>()

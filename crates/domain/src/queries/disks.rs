@@ -151,7 +151,6 @@ pub fn destination(state: &State, node: &Node) -> Destination {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct PythonAgentRoot {
-    /// The hints.
     pub hints: Hints,
     /// The disk whose id they include. The agent writes that one, or none.
     pub disk: Option<Disk>,

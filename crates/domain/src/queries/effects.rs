@@ -26,11 +26,9 @@ pub enum Effect {
     RunStep {
         /// Epoch of the claim.
         epoch: u64,
-        /// The plan.
         plan: PlanId,
         /// The step's index in the plan.
         index: usize,
-        /// The step.
         step: Step,
     },
     /// Move the node's ports outside of a plan.

@@ -48,7 +48,8 @@ pub struct Preview {
     pub digest: Option<String>,
     /// The number of boots, unless fast track saves one between two plans.
     pub boots: usize,
-    /// What the preview cannot tell, and what would stop the order by the last inventory.
+    /// The limits of the preview, and the problems that would stop the order according to the last
+    /// inventory.
     pub notes: Vec<String>,
     /// Whether the order would be accepted, and then fail if the disks are as in the inventory.
     pub would_fail: bool,
@@ -94,7 +95,7 @@ fn of_events(
     events: &[(Subject, Event)],
     resets_root: bool,
 ) -> Result<Preview, Rejection> {
-    let (before, after) = state.try_out(events)?;
+    let (before, after) = state.dry_run(events)?;
     let node = after.node(before.id).unwrap_or(before);
     let plans = plans_of(&after, node);
     let deploys = plans.iter().any(|it| [PlanKind::Deploy, PlanKind::Stage].contains(&it.kind));

@@ -1,4 +1,4 @@
-//! The core through its public face: commands in, events and effects out.
+//! Tests of the core through its public API: commands in, events and effects out.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

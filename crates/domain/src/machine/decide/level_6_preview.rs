@@ -28,7 +28,7 @@ pub(super) fn confirm(
     if !(PARTS.len() - 1..=PARTS.len()).contains(&expected.split('-').count()) {
         return Err(Invalid::new("expected_facts", expected, "are not those of a preview"));
     }
-    let (before, after) = state.try_out(events)?;
+    let (before, after) = state.dry_run(events)?;
     let node = after.node(before.id).unwrap_or(before);
     let facts = digests(state, before, &after, node)?;
     let pairs = expected.split('-').zip(facts.split('-')).zip(PARTS);

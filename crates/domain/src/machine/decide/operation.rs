@@ -234,7 +234,7 @@ impl Change<'_> {
     }
 }
 
-/// Whether a pending request does all that an earlier one has asked for.
+/// Whether a pending request covers all the work of an earlier one.
 fn serves(pending: PowerTarget, earlier: PowerTarget) -> bool {
     match earlier {
         PowerTarget::On => pending != PowerTarget::Nmi && pending.state() == PowerState::On,

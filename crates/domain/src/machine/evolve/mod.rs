@@ -206,7 +206,7 @@ impl State {
         if let Some(old_uuid) = old_uuid {
             indexes.identify(id, old_uuid, known.node.system_uuid());
         }
-        indexes.offer(id, known.node.place_in_line());
+        indexes.offer(id, known.node.offer_key());
     }
 
     fn fold_allocation(&mut self, id: AllocationId, record: &EventRecord) {

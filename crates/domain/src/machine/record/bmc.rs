@@ -35,7 +35,7 @@ pub(super) fn fold(
         Event::PowerChanged { .. } | Event::PowerFailed { .. } => node.power.request = None,
         Event::ManagementRequested { change, until } => {
             let request = ManagementRequest { change: change.clone(), since: at, until: *until };
-            node.management.ask(request);
+            node.management.enqueue(request);
         }
         Event::ManagementChanged { change } => fold_management_change(node, change),
         Event::ManagementFailed { change, message } => node.management.failed(change, message),

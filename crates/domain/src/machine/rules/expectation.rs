@@ -25,7 +25,7 @@ pub(crate) fn read(
     events: &[(Subject, Event)],
     facts: &str,
 ) -> Result<Expectation, Invalid> {
-    let (before, after) = state.try_out(events)?;
+    let (before, after) = state.dry_run(events)?;
     let node = after.node(before.id).unwrap_or(before);
     let policy = after.disk_policy(node).unwrap_or_default();
     let names =

@@ -72,7 +72,7 @@ fn read(state: &State, node: &Node, pending: bool) -> (PreviewedWork, bool) {
 
 /// The work of an order that has these events.
 pub(crate) fn of_order(state: &State, events: &[(Subject, Event)]) -> Option<PreviewedWork> {
-    let (before, after) = state.try_out(events).ok()?;
+    let (before, after) = state.dry_run(events).ok()?;
     Some(read(&after, after.node(before.id)?, false).0)
 }
 

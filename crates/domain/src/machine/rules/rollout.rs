@@ -24,9 +24,7 @@ pub(crate) enum Next {
 /// A pending health check of a deployed node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DueCheck {
-    /// The rollout.
     pub rollout: RolloutId,
-    /// The node.
     pub node: NodeId,
     /// The kind of check. A URL has the node's name and id filled in.
     pub kind: HealthCheckKind,

@@ -1,4 +1,4 @@
-//! The system that is on a node's machine. The provision state does not tell: a node in
+//! The system that is on a node's machine. The provision state does not determine it: a node in
 //! `deploy failed` or `adopt failed` can have one that runs.
 
 use crate::machine::{BootSettings, State};

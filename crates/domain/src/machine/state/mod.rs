@@ -38,7 +38,6 @@ use crate::model::{EventHash, FeatureLevel, Revision, Timestamp};
 pub struct Tip {
     /// Its revision; 0 before the first.
     pub revision: Revision,
-    /// Its hash.
     pub hash: EventHash,
 }
 

@@ -40,7 +40,7 @@ impl State {
     }
 
     /// The node that an order's events are about, and a state with only that node after them.
-    pub(crate) fn try_out(&self, events: &[(Subject, Event)]) -> Result<(&Node, Self), Invalid> {
+    pub(crate) fn dry_run(&self, events: &[(Subject, Event)]) -> Result<(&Node, Self), Invalid> {
         let no_order = || Invalid::new("action", "", "is not an order for a node");
         let Some((subject @ Subject::Node(id), _)) = events.first() else { return Err(no_order()) };
         let mut after = self.part([Subject::Cluster, subject.clone()]);

@@ -113,7 +113,7 @@ impl Management {
     }
 
     /// Records a request, replacing any earlier one of the same kind.
-    pub(crate) fn ask(&mut self, request: ManagementRequest) {
+    pub(crate) fn enqueue(&mut self, request: ManagementRequest) {
         self.forget(&request.change);
         self.failure = None;
         self.requests.push(request);
@@ -148,7 +148,7 @@ impl Management {
         self.failure = None;
         if self.has_medium() {
             let change = ManagementChange::VirtualMedia(None);
-            self.ask(ManagementRequest { change, since: now, until: now + MANAGEMENT_LIMIT });
+            self.enqueue(ManagementRequest { change, since: now, until: now + MANAGEMENT_LIMIT });
         }
     }
 

@@ -366,7 +366,7 @@ impl Node {
 
     /// The node's sort key among allocatable nodes: by resource class, then longest available
     /// first. `None` if it cannot be allocated.
-    pub(crate) fn place_in_line(&self) -> Option<(String, Timestamp, NodeId)> {
+    pub(crate) fn offer_key(&self) -> Option<(String, Timestamp, NodeId)> {
         let place = || (self.spec.resource_class.clone(), self.provision.since, self.id);
         self.is_offered().then(place)
     }

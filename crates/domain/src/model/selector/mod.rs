@@ -25,7 +25,6 @@ pub struct Selector {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Requirement {
-    /// The key.
     pub key: NodeKey,
     /// The node must have one of these values. If there are none, it must have any value.
     pub values: Vec<String>,

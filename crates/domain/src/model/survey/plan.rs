@@ -120,8 +120,8 @@ const PROTECTED: &str = "properties.skip_block_devices protects it";
 const NOT_LOCAL: &str =
     "it is a remote volume, or a virtual disk of the BMC (see properties.erase_block_devices)";
 
-/// The disks of a survey by the rules, each list in the survey's order.
-pub(super) struct Standing {
+/// The classification of each disk under the rules, in the survey's order.
+pub(super) struct DiskFlags {
     pub(super) is_protected: Vec<bool>,
     pub(super) is_remote: Vec<bool>,
 }
@@ -130,17 +130,17 @@ pub(super) struct Standing {
 #[must_use]
 pub fn plan(survey: &Survey, rules: &DiskRules, work: &Work) -> DiskPlan {
     let mut refusals = Vec::new();
-    let standing = standing(survey, rules, &mut refusals);
-    let root = work.root.as_ref().map(|request| root::choose(survey, &standing, request));
+    let flags = disk_flags(survey, rules, &mut refusals);
+    let root = work.root.as_ref().map(|request| root::choose(survey, &flags, request));
     let root = root.and_then(|chosen| chosen.map_err(|it| refusals.push(it)).ok());
     let is_own_root = work.root.as_ref().is_some_and(|it| it.is_own || it.kept.is_some());
     let mut fates = Vec::new();
     for (index, surveyed) in survey.disks.iter().enumerate() {
         let shared = cluster_file_system(surveyed).filter(|_| !rules.erase_shared_file_systems);
         let (fate, reason) = match surveyed.access.obstacle() {
-            _ if standing.is_protected[index] => (Fate::Protected, PROTECTED),
+            _ if flags.is_protected[index] => (Fate::Protected, PROTECTED),
             _ if root == Some(index) => (Fate::Written, ""),
-            _ if standing.is_remote[index] => (Fate::Kept, NOT_LOCAL),
+            _ if flags.is_remote[index] => (Fate::Kept, NOT_LOCAL),
             Some(obstacle) if !surveyed.is_usable() => (Fate::Kept, obstacle),
             _ if shared.is_some() && work.others == Fate::AtRisk => {
                 (Fate::Kept, "it has a cluster file system")
@@ -183,7 +183,7 @@ fn follow_arrays(survey: &Survey, fates: &mut [Assignment]) {
     }
 }
 
-fn standing(survey: &Survey, rules: &DiskRules, refusals: &mut Vec<Problem>) -> Standing {
+fn disk_flags(survey: &Survey, rules: &DiskRules, refusals: &mut Vec<Problem>) -> DiskFlags {
     let mut parse =
         |field, hints| Selector::new(field, hints, survey).map_err(|it| refusals.push(it)).ok();
     let skip: Vec<_> = rules.policy.skip.iter().map(|it| parse("skip_block_devices", it)).collect();
@@ -233,7 +233,7 @@ fn standing(survey: &Survey, rules: &DiskRules, refusals: &mut Vec<Problem>) -> 
             && !rules.policy.erase_remote_devices
             && !included.iter().any(|it| it.selects(surveyed))
     };
-    Standing {
+    DiskFlags {
         is_protected: with_their_arrays(survey, is_named),
         is_remote: with_their_arrays(survey, is_remote),
     }

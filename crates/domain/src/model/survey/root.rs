@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::identity::{Recognized, missing, recognize};
-use super::plan::Standing;
+use super::plan::DiskFlags;
 use super::{Access, Location, Selector, Source, Survey, SurveyedDisk, list};
 use crate::model::disks::{Hints, ROOT_BYTES_MIN, has_operator, root_candidates};
 use crate::model::node::Disk;
@@ -115,17 +115,17 @@ fn preferred(survey: &Survey, mut indexes: Vec<usize>) -> Vec<usize> {
 
 pub(super) fn choose(
     survey: &Survey,
-    standing: &Standing,
+    flags: &DiskFlags,
     request: &RootRequest,
 ) -> Result<usize, Problem> {
     if let Some(kept) = &request.kept {
-        return keep(survey, standing, kept, &request.earlier);
+        return keep(survey, flags, kept, &request.earlier);
     }
     let selector = Selector::new("root_device", &request.hints, survey)?;
     // An operator who identifies a remote volume has asked for it.
     let allows_remote = selector.0.identify_one_disk();
     let (allowed, left_out): (Vec<_>, Vec<_>) = usable(survey).partition(|index| {
-        !standing.is_protected[*index] && (allows_remote || !standing.is_remote[*index])
+        !flags.is_protected[*index] && (allows_remote || !flags.is_remote[*index])
     });
     let matching = allowed.iter().copied().filter(|index| selector.selects(&survey.disks[*index]));
     let matching: Vec<_> = matching.collect();
@@ -176,13 +176,13 @@ pub(super) fn choose(
 
 fn keep(
     survey: &Survey,
-    standing: &Standing,
+    flags: &DiskFlags,
     kept: &Disk,
     earlier: &[Disk],
 ) -> Result<usize, Problem> {
     let detail = match find_kept(kept, earlier, survey) {
         None => format!("it is not recognized among {}", list(&survey.disks)),
-        Some(index) if standing.is_protected[index] => {
+        Some(index) if flags.is_protected[index] => {
             "properties.skip_block_devices protects it".to_owned()
         }
         Some(index) if usable(survey).any(|it| it == index) => return Ok(index),
@@ -222,7 +222,8 @@ fn without_other_data(
     replaced: &Replaced,
     own: &[usize],
 ) -> Result<Vec<usize>, Problem> {
-    // Without a record or a look at the disks, only the rule that chose before can find the system.
+    // Without a record or a survey of the disks, only the rule that chose before can find the
+    // system.
     if survey.source != Source::Agent && replaced.disks.is_empty() && replaced.was_written {
         return Ok(candidates);
     }

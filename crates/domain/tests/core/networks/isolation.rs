@@ -88,7 +88,7 @@ fn shared_vlan_of_level_6_is_reported_and_can_be_repaired() {
 }
 
 #[test]
-fn former_tenants_system_gets_no_new_vlan_by_any_road() {
+fn vlan_change_is_refused_after_each_kind_of_handover() {
     let changes: [fn(&mut World); 3] = [
         |world| lease(world, ""),
         |world| {

@@ -1,4 +1,4 @@
-//! A request is compared with the system, whoever has ordered that.
+//! A request is compared with the deployed system, regardless of which caller ordered it.
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{ConfigDrive, DeployInterface, DeploymentSpec};

@@ -78,7 +78,7 @@ fn only_a_request_that_names_the_step_deletes_volumes() {
 }
 
 #[test]
-fn retry_keeps_the_wish_to_preserve_the_ephemeral_partition() {
+fn retry_keeps_preserve_ephemeral() {
     let mut world = active(with_ephemeral(false, image("old")));
     rebuild(&mut world, with_ephemeral(true, image("typo")));
     fail_at(&mut world, Step::PrepareImage);

@@ -67,7 +67,7 @@ fn undeploy_runs_until_its_cleaning_has_ended() {
 }
 
 #[test]
-fn a_node_keeps_a_bounded_number_of_operations() {
+fn operations_per_node_are_bounded() {
     let mut world = active(image("old"));
     let ids: Vec<_> = (0..120)
         .map(|_| {

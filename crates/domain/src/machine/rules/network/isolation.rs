@@ -31,7 +31,6 @@ pub enum Segment {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct Conflict {
-    /// The node.
     pub node: NodeId,
     /// The network.
     pub segment: Segment,
@@ -234,7 +233,7 @@ pub(crate) fn has_other_claims(before: &State, after: &State, node: &Node) -> bo
 /// Checks the target of a move.
 pub(super) fn check_target(state: &State, node: &Node, target: &Placement) -> Result<(), Problem> {
     let claimed = claims_of_target(state, node, target);
-    // A backup does not tell whose system runs, so the ports may name the next tenant's networks.
+    // A backup does not record whose system runs, so the ports may name the next tenant's networks.
     let is_misplaced = state.attachment(node.id).is_stale
         && target.network == Network::Tenant
         && state.former_user(node).is_some()
