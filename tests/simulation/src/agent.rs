@@ -1,4 +1,5 @@
-//! The agent: looks up its node, serves its conductor by the core's `Desk`, and does its tasks to the disk.
+//! A model of the agent. It looks up its node, serves its conductor through the core's
+//! `TaskTracker`, and runs tasks on the disk.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,20 +18,19 @@ use crate::sync::Watch;
 use crate::world::{MEMBERS, World};
 
 const HEARTBEAT: Duration = Duration::from_secs(2);
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const ADMISSION_LIMIT: Duration = Duration::from_secs(10);
 
-/// What an agent does to its machine.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Task {
     Write(Image),
     Erase,
     Sync,
-    /// A step of the operator's.
+    /// An operator's plug-in step.
     Plugin,
 }
 
-/// What an agent says of a task.
+/// The status that an agent reports for a task.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Report {
     Progress,
@@ -38,7 +38,7 @@ pub(crate) enum Report {
     Failed(String),
 }
 
-/// A task was stopped half way.
+/// A task was stopped before it finished.
 struct Cancelled;
 
 /// A task in progress.
@@ -50,7 +50,7 @@ struct Running {
 
 type Wire = Connection<ToConductor, ToAgent>;
 
-/// Why a session ends.
+/// The session has ended.
 struct SessionEnd;
 
 struct Agent {
@@ -61,7 +61,7 @@ struct Agent {
 }
 
 impl World {
-    /// One life of an agent.
+    /// Runs one agent process.
     pub(crate) async fn agent(self: Rc<Self>, index: usize) {
         let memory = self.machines[index].memory.borrow().clone();
         let Some(memory) = memory else { return };
@@ -81,7 +81,7 @@ impl Agent {
         self.world.note(&format!("machine {}: {line}", self.index));
     }
 
-    /// Serves whichever conductor drives the machine, for ever.
+    /// Serves the node's current conductor, and reconnects after each session.
     async fn serve(mut self) {
         loop {
             let conductor = self.look_up().await;
@@ -90,7 +90,7 @@ impl Agent {
         }
     }
 
-    /// Asks the members in turn who drives the node.
+    /// Queries the members in turn for the node's conductor, and returns its index.
     async fn look_up(&self) -> usize {
         let token = self.machine().memory.borrow().as_ref().map(|memory| memory.token.clone());
         let (token, node) = (token.unwrap_or_default(), self.machine().node);
@@ -99,7 +99,7 @@ impl Agent {
             let serve =
                 move || Rc::clone(&world).look_up_at(member, node, token.clone()).boxed_local();
             let here = Host::Machine(self.index);
-            let answer = self.world.call(here, Host::Member(member), ANSWER_LIMIT, serve).await;
+            let answer = self.world.call(here, Host::Member(member), RESPONSE_TIMEOUT, serve).await;
             if let Some(Some(Ok(owner))) = answer {
                 let found = self.world.conductors.iter().position(|it| it.id == owner);
                 return found.expect("only conductors of this world register");
@@ -112,28 +112,28 @@ impl Agent {
     async fn session(&mut self, conductor: usize) -> SessionEnd {
         let (here, there) = (Host::Machine(self.index), Host::Conductor(conductor));
         let exec = Rc::clone(&self.world.exec);
-        exec.sleep(self.world.travel_time()).await;
+        exec.sleep(self.world.latency()).await;
         if self.world.network.is_cut(here, there) {
-            exec.sleep(ANSWER_LIMIT).await;
+            exec.sleep(RESPONSE_TIMEOUT).await;
             return SessionEnd;
         }
-        let Some(life) = self.world.conductors[conductor].life() else { return SessionEnd };
+        let Some(current) = self.world.conductors[conductor].current() else { return SessionEnd };
         let (wire, far) = connect(&self.world, here, there);
         let token = self.machine().memory.borrow().as_ref().map(|memory| memory.token.clone());
         let hello = Hello { node: self.machine().node, token: token.unwrap_or_default() };
-        exec.spawn(&self.world.process_of(there), life.serve(hello, far));
+        exec.spawn(&self.world.process_of(there), current.serve(hello, far));
         let first = exec.timeout(ADMISSION_LIMIT, wire.receive()).await;
         let Some(Some(message @ ToAgent::Welcome { .. })) = first else { return SessionEnd };
         if self.world.is_sabotaged(Sabotage::AgentForgetsAnswers) && self.running.is_none() {
             self.tracker = TaskTracker::new(self.tracker.highest_epoch());
         }
-        match self.hear(message, &wire) {
-            Ok(()) => self.carry(&wire).await,
+        match self.on_message(message, &wire) {
+            Ok(()) => self.run_session(&wire).await,
             Err(end) => end,
         }
     }
 
-    async fn carry(&mut self, wire: &Wire) -> SessionEnd {
+    async fn run_session(&mut self, wire: &Wire) -> SessionEnd {
         let exec = Rc::clone(&self.world.exec);
         let mut beat_at = exec.now();
         loop {
@@ -142,12 +142,12 @@ impl Agent {
                 exec.sleep_until(beat_at),
             );
             let carried = match event.await {
-                Either::Left(Either::Left(Some(message))) => self.hear(message, wire),
+                Either::Left(Either::Left(Some(message))) => self.on_message(message, wire),
                 Either::Left(Either::Left(None)) => Err(SessionEnd),
                 Either::Left(Either::Right(ending)) => {
                     self.running = None;
                     let acts = self.tracker.ended(ending);
-                    acts.into_iter().try_for_each(|act| self.carry_out(act, wire))
+                    acts.into_iter().try_for_each(|act| self.run_action(act, wire))
                 }
                 Either::Right(()) => {
                     wire.send(ToConductor::Heartbeat);
@@ -161,7 +161,7 @@ impl Agent {
         }
     }
 
-    fn hear(&mut self, message: ToAgent, wire: &Wire) -> Result<(), SessionEnd> {
+    fn on_message(&mut self, message: ToAgent, wire: &Wire) -> Result<(), SessionEnd> {
         let (epoch, act) = match message {
             ToAgent::Welcome { epoch } => (epoch, self.tracker.welcome(epoch)),
             ToAgent::Start(start) => (start.epoch, self.tracker.start(start)),
@@ -172,12 +172,12 @@ impl Agent {
         }
         if act != Some(TaskAction::Leave) {
             let mut one_driver = self.world.invariants.one_driver.borrow_mut();
-            self.world.judge(one_driver.agent_obeyed(self.machine().node, epoch));
+            self.world.check(one_driver.agent_obeyed(self.machine().node, epoch));
         }
-        act.map_or(Ok(()), |act| self.carry_out(act, wire))
+        act.map_or(Ok(()), |act| self.run_action(act, wire))
     }
 
-    fn carry_out(&mut self, act: TaskAction<Task, Report>, wire: &Wire) -> Result<(), SessionEnd> {
+    fn run_action(&mut self, act: TaskAction<Task, Report>, wire: &Wire) -> Result<(), SessionEnd> {
         match act {
             TaskAction::Begin(start) => self.begin(start),
             TaskAction::Stop => self.running.iter().for_each(|running| running.stop.set(true)),
@@ -199,7 +199,7 @@ impl Agent {
         self.note(&format!("begins {:?} resume={} {}", start.task, start.resume, start.task_id));
         let node = self.machine().node;
         let begun = self.world.invariants.steps_once.borrow_mut().begun(node, &start.task_id);
-        self.world.judge(begun);
+        self.world.check(begun);
         let (stop, ending) = (Rc::new(Watch::new(false)), Rc::new(Watch::new(None)));
         let running = Running {
             task_id: start.task_id.clone(),
@@ -210,7 +210,7 @@ impl Agent {
         let (world, index) = (Rc::clone(&self.world), self.index);
         self.world.exec.spawn(&self.machine().process(), async move {
             let done = world.perform(index, start.task, start.resume, &stop).await;
-            let (said, is_final) = match done {
+            let (task_end, is_final) = match done {
                 Ok(()) => (TaskEnd::Final(Report::Succeeded), true),
                 Err(Cancelled) => {
                     (TaskEnd::Cancelled(Report::Failed("CANCELLED".to_owned())), false)
@@ -218,12 +218,12 @@ impl Agent {
             };
             world.note(&format!("machine {index}: ended {} final={is_final}", start.task_id));
             world.invariants.steps_once.borrow_mut().ended(node, &start.task_id, is_final);
-            ending.set(Some(said));
+            ending.set(Some(task_end));
         });
     }
 }
 
-/// The end of the running task; never, when none runs.
+/// Resolves when the running task ends. Stays pending if no task runs.
 async fn ending_of(running: Option<&Running>) -> TaskEnd<Report> {
     match running {
         Some(running) => running.ending.until(Clone::clone).await,
@@ -253,12 +253,12 @@ impl World {
                 self.flush(index).await;
                 Ok(())
             }
-            Task::Plugin => self.operators_step(stop).await,
+            Task::Plugin => self.plugin_step(stop).await,
         }
     }
 
-    /// What an operator's plug-in does is nothing to the disk here; it takes its time, and may be stopped.
-    async fn operators_step(&self, stop: &Watch<bool>) -> Result<(), Cancelled> {
+    /// A plug-in step takes time and can be cancelled. Its effect on the disk is not modelled.
+    async fn plugin_step(&self, stop: &Watch<bool>) -> Result<(), Cancelled> {
         self.exec.pause(20..=4_000).await;
         if *stop.get() { Err(Cancelled) } else { Ok(()) }
     }
@@ -272,7 +272,8 @@ impl World {
         self.machines[index].disk.borrow_mut().is_being_erased = false;
     }
 
-    /// Writes an image in the agent's order: what holds tables last, each when all before it is durable.
+    /// Writes an image in the real agent's order: the chunks with partition tables come last, each
+    /// after all earlier writes are durable.
     async fn write_image(
         &self,
         index: usize,
@@ -305,7 +306,8 @@ impl World {
         Ok(())
     }
 
-    /// Erases metadata: of partitions first, so that a cut leaves the table by which the next attempt finds them.
+    /// Erases the partitions' metadata before the table, so that a retry after an interruption can
+    /// still find the partitions.
     async fn erase(&self, index: usize) -> Result<(), Cancelled> {
         self.machines[index].disk.borrow_mut().is_being_erased = true;
         for chunk in [1, DISK_CHUNKS - 1, 0] {
@@ -319,7 +321,7 @@ impl World {
     async fn put(&self, index: usize, chunk: usize, content: Content) {
         self.exec.pause(1..=60).await;
         self.machines[index].disk.borrow_mut().write(chunk, content);
-        self.look_at_disk(index);
+        self.check_disk(index);
     }
 
     async fn flush(&self, index: usize) {

@@ -1,16 +1,17 @@
-//! Wall clocks: each host has its own, they differ, and they jump.
+//! Per-host wall clocks, with skew and jumps.
 
 use std::cell::Cell;
 use std::time::Duration;
 
 use bessemer_domain::Timestamp;
 
-/// What wall clocks show when a run begins, more or less: 2026-01-01.
+/// The wall time at the start of a run, before skew: 2026-01-01.
 const EPOCH_MICROS: u64 = 1_767_225_600_000_000;
 
-/// Farthest that a host's clock is off, either way. A step's deadline is judged by the clock of whoever drives it, and
-/// the shortest limit is a minute: clocks that differ by more than that end steps early, which is not simulated.
-pub(crate) const CLOCK_OFF_MAX: Duration = Duration::from_secs(20);
+/// The maximum skew of a host's clock, in either direction. The node's current conductor checks a
+/// step's deadline against its own clock, and the shortest timeout is a minute. Clocks that differ
+/// by more would end steps early, which is not simulated.
+pub(crate) const CLOCK_SKEW_MAX: Duration = Duration::from_secs(20);
 
 /// A host's clock.
 #[derive(Debug, Default)]
@@ -19,7 +20,7 @@ pub(crate) struct WallClock {
 }
 
 impl WallClock {
-    /// Shows the time from now on as `ahead` of a clock that is as far behind as can be.
+    /// Sets the offset from a clock that lags by the maximum skew.
     pub(crate) fn set(&self, ahead: Duration) {
         self.ahead.set(ahead);
     }

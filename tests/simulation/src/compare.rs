@@ -29,7 +29,6 @@ pub enum Error {
     Difference {
         /// The position of the input in its sequence.
         number: usize,
-        /// The input.
         input: String,
         /// The release's result near the first difference.
         release: String,

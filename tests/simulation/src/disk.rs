@@ -1,39 +1,36 @@
-//! A machine's disk: a few chunks, and a write cache that the power takes with it.
+//! A machine's disk: a few chunks, and a volatile write cache.
 
 use crate::executor::Executor;
 
 /// Chunks of a disk; the largest image leaves one free.
 pub(crate) const DISK_CHUNKS: usize = 10;
 
-/// What a chunk holds.
+/// The content of a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Content {
-    /// Zeros.
     #[default]
     Zero,
     /// A chunk of an image.
     Image {
-        /// Which image.
         image: Image,
-        /// Which chunk of it.
+        /// The chunk's index in the image.
         chunk: usize,
     },
 }
 
-/// An image: its number and its size. The chunks at both ends hold partition tables; it boots by the first one.
+/// An image. Its first and last chunks hold partition tables, and it boots from the first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Image {
     pub(crate) number: usize,
     pub(crate) chunks: usize,
 }
 
-/// A disk.
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
     durable: [Content; DISK_CHUNKS],
-    /// Written, in order, and not flushed.
+    /// Unflushed writes, in order.
     cached: Vec<(usize, Content)>,
-    /// Cleaning leaves the table to the end on purpose, so that a second attempt finds the partitions by it.
+    /// Set during cleaning, which erases the table last so that a retry can find the partitions.
     pub(crate) is_being_erased: bool,
 }
 
@@ -47,7 +44,7 @@ impl Disk {
         self.cached.clear();
     }
 
-    /// What is read.
+    /// The content that a read returns, including unflushed writes.
     pub(crate) fn content(&self) -> [Content; DISK_CHUNKS] {
         let mut content = self.durable;
         for (chunk, written) in &self.cached {
@@ -56,7 +53,7 @@ impl Disk {
         content
     }
 
-    /// The power goes: what was not flushed is on the disk or not, in no order.
+    /// Keeps a random subset of the unflushed writes.
     pub(crate) fn lose_power(&mut self, exec: &Executor) {
         self.cached.retain(|_| exec.chance(50));
         self.flush();

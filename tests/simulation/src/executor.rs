@@ -1,5 +1,5 @@
-//! Runs tasks in one thread and virtual time. Which ready task is next is drawn from the seed, so each seed is another
-//! interleaving, and the same seed is the same one.
+//! Runs tasks in one thread and virtual time. The seed determines which ready task runs next, so
+//! each seed gives its own reproducible interleaving.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 type Task = Pin<Box<dyn Future<Output = ()>>>;
 
-/// Tasks that die together: a process, with all it has in memory.
+/// A group of tasks that are killed together.
 #[derive(Debug, Clone)]
 pub(crate) struct Process {
     number: u64,
@@ -29,7 +29,7 @@ impl Process {
         self.is_alive.get()
     }
 
-    /// The same life of the same process.
+    /// Whether both are the same incarnation of a process.
     pub(crate) fn is(&self, other: &Self) -> bool {
         self.number == other.number
     }
@@ -37,13 +37,13 @@ impl Process {
 
 struct Slot {
     process: Process,
-    /// Taken while it is polled.
+    /// `None` while the task is being polled.
     task: Option<Task>,
 }
 
 type Timers = RefCell<BTreeMap<(Duration, u64), Waker>>;
 
-/// A timer that somebody waits for; dropped, nobody does.
+/// A pending timer. Dropping it cancels it.
 struct Timer<'a> {
     timers: &'a Timers,
     key: (Duration, u64),
@@ -91,7 +91,7 @@ impl Executor {
         }
     }
 
-    /// Time since the start: what every monotonic clock shows.
+    /// The time since the start of the run, which is every host's monotonic clock.
     pub(crate) fn now(&self) -> Duration {
         self.now.get()
     }
@@ -105,7 +105,7 @@ impl Executor {
         Process { number: self.draw_number(), is_alive: Rc::new(Cell::new(true)) }
     }
 
-    /// Adds a task to a process; one of a dead process never runs.
+    /// Adds a task to a process. The task never runs if the process is dead.
     pub(crate) fn spawn(&self, process: &Process, task: impl Future<Output = ()> + 'static) -> u64 {
         let number = self.draw_number();
         if process.is_alive() {
@@ -116,13 +116,13 @@ impl Executor {
         number
     }
 
-    /// Ends a task, wherever it is.
+    /// Cancels a task at its current await point.
     pub(crate) fn abort(&self, task: u64) {
         let slot = self.tasks.borrow_mut().remove(&task);
         drop(slot);
     }
 
-    /// Ends a process, with all that it has in memory.
+    /// Kills a process, and drops all of its tasks.
     pub(crate) fn kill(&self, process: &Process) {
         process.is_alive.set(false);
         let of_it: Vec<_> = self
@@ -135,7 +135,7 @@ impl Executor {
         of_it.into_iter().for_each(|task| self.abort(task));
     }
 
-    /// Ends everything. The tasks know the world and the world knows the tasks; this lets both go.
+    /// Drops all tasks and timers, which breaks the reference cycle between them and the world.
     pub(crate) fn clear(&self) {
         let tasks = self.tasks.take();
         drop(tasks);
@@ -146,7 +146,7 @@ impl Executor {
         Arc::new(TaskWaker { task, ready: Arc::clone(&self.ready) }).wake();
     }
 
-    /// Runs until `done` says so or nothing can happen any more.
+    /// Runs until `done` returns true, or no ready task or timer is left.
     pub(crate) fn run_until(&self, done: impl Fn() -> bool) {
         while !done() {
             if let Some(task) = self.next_ready() {
@@ -176,7 +176,7 @@ impl Executor {
             slot.task = Some(task);
             return;
         }
-        // What it held is let go when nothing is borrowed any more.
+        // Release the borrow before the task's destructors run.
         drop(tasks);
         drop(task);
     }
@@ -205,7 +205,7 @@ impl Executor {
         .await;
     }
 
-    /// What `work` ends with, or none if `limit` passes first.
+    /// Returns the output of `work`, or `None` if `limit` passes first.
     pub(crate) async fn timeout<T>(
         &self,
         limit: Duration,
@@ -246,7 +246,7 @@ impl Executor {
     }
 }
 
-/// The first of two to end; the other one is dropped.
+/// Returns the output of the future that completes first, and drops the other.
 pub(crate) async fn race<A, B>(
     a: impl Future<Output = A>,
     b: impl Future<Output = B>,

@@ -1,34 +1,34 @@
-//! What goes wrong, until it is told to stop.
+//! Fault injection.
 
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::clock::CLOCK_OFF_MAX;
+use crate::clock::CLOCK_SKEW_MAX;
 use crate::network::Host;
 use crate::world::{CONDUCTORS, MEMBERS, NODES, World};
 
-/// How long things go wrong, in milliseconds.
-const FAULTS_LAST: RangeInclusive<u64> = 90_000..=240_000;
+/// The duration of the fault phase, in milliseconds.
+const FAULT_PHASE: RangeInclusive<u64> = 90_000..=240_000;
 
 /// Pause between two faults, in milliseconds.
 const PAUSE: RangeInclusive<u64> = 200..=6_000;
 
 impl World {
-    /// Breaks things for a while, then mends everything.
-    pub(crate) async fn break_things(self: Rc<Self>) {
-        self.network.is_rough.set(true);
-        let until = self.exec.now() + self.exec.between(FAULTS_LAST);
+    /// Injects random faults during the fault phase, then repairs them all.
+    pub(crate) async fn inject_faults(self: Rc<Self>) {
+        self.network.is_unreliable.set(true);
+        let until = self.exec.now() + self.exec.between(FAULT_PHASE);
         while self.exec.now() < until {
             self.exec.pause(PAUSE).await;
-            self.break_something();
+            self.inject_fault();
         }
         self.note("faults end");
         self.faults.set(false);
-        self.mend_everything();
+        self.repair_all();
     }
 
-    fn break_something(self: &Rc<Self>) {
+    fn inject_fault(self: &Rc<Self>) {
         match self.exec.below(15) {
             0 | 1 => self.restart_member(),
             2 | 3 => self.restart_conductor(),
@@ -39,16 +39,16 @@ impl World {
             9 => self.lose_jetstream(),
             10 => self.restart_agent(),
             11 => self.jump_a_clock(),
-            12 => self.deafen_a_bmc(),
+            12 => self.hang_bmc(),
             13 => self.lose_a_log(),
-            _ => self.surprise_a_machine(),
+            _ => self.fail_power_or_image_cache(),
         }
     }
 
     /// Undoes a fault after some milliseconds.
     fn later(self: &Rc<Self>, after: RangeInclusive<u64>, undo: impl FnOnce(&Rc<Self>) + 'static) {
         let world = Rc::clone(self);
-        self.exec.spawn(&self.wires, async move {
+        self.exec.spawn(&self.background, async move {
             world.exec.pause(after).await;
             undo(&world);
         });
@@ -62,7 +62,8 @@ impl World {
         }
     }
 
-    /// A member loses the end of its log in a crash. It refuses to start until an operator replaces it.
+    /// A member loses the end of its log in a crash. It refuses to start until an operator replaces
+    /// it.
     fn lose_a_log(self: &Rc<Self>) {
         let index = self.exec.below(MEMBERS);
         if self.members.iter().all(|member| member.process().is_alive()) {
@@ -162,7 +163,7 @@ impl World {
     }
 
     fn jump_a_clock(&self) {
-        let ahead = self.exec.between(0..=CLOCK_OFF_MAX.as_millis() as u64 * 2);
+        let ahead = self.exec.between(0..=CLOCK_SKEW_MAX.as_millis() as u64 * 2);
         let index = self.exec.below(MEMBERS + CONDUCTORS);
         self.note(&format!("clock {index} jumps"));
         match index.checked_sub(MEMBERS) {
@@ -171,15 +172,15 @@ impl World {
         }
     }
 
-    fn deafen_a_bmc(self: &Rc<Self>) {
+    fn hang_bmc(self: &Rc<Self>) {
         let index = self.exec.below(NODES);
         self.note(&format!("machine {index}: BMC hangs"));
-        self.machines[index].is_deaf.set(true);
-        self.later(500..=20_000, move |world| world.machines[index].is_deaf.set(false));
+        self.machines[index].is_bmc_hung.set(true);
+        self.later(500..=20_000, move |world| world.machines[index].is_bmc_hung.set(false));
     }
 
-    /// A machine under an agent loses its power, or the image cache goes away.
-    fn surprise_a_machine(self: &Rc<Self>) {
+    /// Cuts the power of a machine that runs an agent, or takes the image cache down.
+    fn fail_power_or_image_cache(self: &Rc<Self>) {
         let index = self.exec.below(NODES);
         if self.exec.chance(40) {
             self.note("image cache: down");
@@ -191,12 +192,12 @@ impl World {
         }
     }
 
-    fn mend_everything(self: &Rc<Self>) {
-        self.network.is_rough.set(false);
+    fn repair_all(self: &Rc<Self>) {
+        self.network.is_unreliable.set(false);
         self.network.heal_all();
         self.jetstream.is_down.set(false);
         self.image_cache.is_down.set(false);
-        self.machines.iter().for_each(|machine| machine.is_deaf.set(false));
+        self.machines.iter().for_each(|machine| machine.is_bmc_hung.set(false));
         for index in 0..MEMBERS {
             self.members[index].is_stalled.set(false);
             self.replace_member(index);
@@ -204,13 +205,13 @@ impl World {
         (0..CONDUCTORS).for_each(|index| self.start_conductor_if_down(index));
     }
 
-    /// Clocks differ from the start.
+    /// Gives each clock a random initial skew.
     pub(crate) fn set_clocks(&self) {
-        let any = || self.exec.between(0..=CLOCK_OFF_MAX.as_millis() as u64 * 2);
+        let any = || self.exec.between(0..=CLOCK_SKEW_MAX.as_millis() as u64 * 2);
         self.members.iter().for_each(|member| member.clock.set(any()));
         self.conductors.iter().for_each(|conductor| conductor.clock.set(any()));
     }
 }
 
-/// How long everything may take to come to rest once nothing goes wrong any more.
+/// The time within which the cluster must become quiescent after the faults stop.
 pub(crate) const LIVENESS_LIMIT: Duration = Duration::from_secs(3_600);

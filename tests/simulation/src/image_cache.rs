@@ -1,4 +1,5 @@
-//! The image cache by its contract: an image is prepared, or refused for good, or the cache cannot be reached.
+//! A model of the image cache: a request succeeds, fails permanently, or finds the cache
+//! unreachable.
 
 use std::cell::Cell;
 
@@ -7,27 +8,25 @@ use bessemer_domain::model::node::{ImageInput, ImageSpec, ResolvedImage};
 use crate::disk::Image;
 use crate::world::World;
 
-/// Size of a chunk, as the agents' packs have it.
+/// The size of a chunk in a pack.
 const CHUNK_BYTES: u64 = 1 << 20;
 
-/// Images that there are; each is a chunk larger than the one before.
+/// The number of images. Each is one chunk larger than the previous one.
 pub(crate) const IMAGES: usize = 6;
 
-/// Chunks of the smallest one.
+/// The number of chunks in the smallest image.
 const CHUNKS_MIN: usize = 4;
 
-/// The cache.
 #[derive(Debug, Default)]
 pub(crate) struct ImageCache {
     pub(crate) is_down: Cell<bool>,
 }
 
-/// Why an image was not prepared.
 #[derive(Debug)]
 pub(crate) enum PrepareError {
-    /// It never will be.
+    /// A permanent error.
     Refused,
-    /// Nobody answered.
+    /// A transient error.
     Unreachable,
 }
 
@@ -48,7 +47,7 @@ impl Image {
     }
 }
 
-/// What a user asks for; `None` is an image that is not what it should be.
+/// The spec that requests an image. `None` requests a corrupt one.
 pub(crate) fn image_spec(image: Option<Image>) -> ImageSpec {
     let name = image.map_or_else(|| "corrupt".to_owned(), |image| image.number.to_string());
     let input = ImageInput {
@@ -59,7 +58,7 @@ pub(crate) fn image_spec(image: Option<Image>) -> ImageSpec {
     ImageSpec::try_new(&input).expect("it is a proper request")
 }
 
-/// The image that a request means; none when it can never be prepared.
+/// The image that a spec names; `None` if it is corrupt.
 pub(crate) fn image_of(spec: &ImageSpec) -> Option<Image> {
     spec.source.rsplit('/').next()?.parse().ok().map(Image::numbered)
 }

@@ -1,5 +1,5 @@
-//! JetStream by its contract: it refuses a message that expects another last one of its subject, takes a message whose
-//! id it saw a moment ago for a resend, is away, and loses what it stored.
+//! A model of JetStream. It rejects a message whose expected last subject sequence is wrong, and
+//! deduplicates recent message ids. It can be unavailable, and can lose its data.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -16,10 +16,8 @@ use crate::world::World;
 /// How long a message's id is remembered.
 const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 
-/// How long a publisher waits for an answer.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The stream.
 #[derive(Debug, Default)]
 pub(crate) struct JetStream {
     pub(crate) is_down: Cell<bool>,
@@ -28,26 +26,25 @@ pub(crate) struct JetStream {
 
 #[derive(Debug, Default)]
 struct Stored {
-    /// Which stream of this name it is.
+    /// The stream's generation, which increases when it is recreated.
     created: u64,
     first_sequence: u64,
     last_sequence: u64,
     /// The newest message of each subject.
     last: BTreeMap<Subject, Cursor>,
-    /// Revisions seen lately: the messages' ids.
+    /// The time and stream sequence of each message, by its id, which is the event's revision.
     seen: BTreeMap<u64, (Duration, u64)>,
 }
 
-/// The stream as it was found.
+/// The state of the stream when a publisher opened it.
 #[derive(Debug)]
 pub(crate) struct Opened {
     created: u64,
     first_sequence: u64,
 }
 
-/// Why events were not published.
 #[derive(Debug)]
-pub(crate) enum Unpublished {
+pub(crate) enum PublishError {
     Unreachable,
     Overtaken,
     Dropped,
@@ -55,7 +52,7 @@ pub(crate) enum Unpublished {
 }
 
 impl JetStream {
-    /// Whether everything of a subject is there.
+    /// The sequence of the subject's last event in the stream; 0 if there is none.
     pub(crate) fn published(&self, subject: &Subject) -> u64 {
         self.stored.borrow().last.get(subject).map_or(0, |cursor| cursor.event_sequence)
     }
@@ -64,14 +61,14 @@ impl JetStream {
         self.stored.borrow().created
     }
 
-    /// Removes all messages; ids that were seen stay seen.
+    /// Removes all messages, but keeps their ids for deduplication.
     fn purge(&self) {
         let mut stored = self.stored.borrow_mut();
         stored.last.clear();
         stored.first_sequence = stored.last_sequence + 1;
     }
 
-    /// The store is lost, and the stream made anew.
+    /// Discards the store, and recreates the stream.
     fn lose(&self) {
         let mut stored = self.stored.borrow_mut();
         *stored = Stored { created: stored.created + 1, ..Stored::default() };
@@ -82,7 +79,7 @@ impl JetStream {
         now: Duration,
         event: &SealedEvent,
         expected: Option<u64>,
-    ) -> Result<Acknowledgement, Unpublished> {
+    ) -> Result<Acknowledgement, PublishError> {
         let (stored, record) = (&mut *self.stored.borrow_mut(), &event.record);
         if let Some((at, stream_sequence)) = stored.seen.get(&record.revision.0)
             && now - *at <= DUPLICATE_WINDOW
@@ -92,7 +89,7 @@ impl JetStream {
         }
         let last = stored.last.get(&record.subject).copied().unwrap_or_default();
         if expected.is_some_and(|expected| expected != last.stream_sequence) {
-            return Err(Unpublished::Overtaken);
+            return Err(PublishError::Overtaken);
         }
         stored.last_sequence += 1;
         let stream_sequence = stored.last_sequence;
@@ -104,7 +101,7 @@ impl JetStream {
 }
 
 impl World {
-    /// Empties the stream, one way or the other.
+    /// Purges or recreates the stream, at random.
     pub(crate) fn empty_stream(&self) {
         if self.exec.chance(50) {
             self.note("jetstream: purged");
@@ -116,12 +113,12 @@ impl World {
         self.invariants.stream_in_order.borrow_mut().emptied();
     }
 
-    async fn reach_jetstream(&self) -> Result<(), Unpublished> {
-        self.exec.sleep(self.travel_time()).await;
-        if self.jetstream.is_down.get() { Err(Unpublished::Unreachable) } else { Ok(()) }
+    async fn reach_jetstream(&self) -> Result<(), PublishError> {
+        self.exec.sleep(self.latency()).await;
+        if self.jetstream.is_down.get() { Err(PublishError::Unreachable) } else { Ok(()) }
     }
 
-    pub(crate) async fn open_stream(&self) -> Result<Opened, Unpublished> {
+    pub(crate) async fn open_stream(&self) -> Result<Opened, PublishError> {
         self.reach_jetstream().await?;
         let stored = self.jetstream.stored.borrow();
         Ok(Opened { created: stored.created, first_sequence: stored.first_sequence })
@@ -135,23 +132,24 @@ impl World {
         stored.created == opened.created && stored.first_sequence <= opened.first_sequence.max(1)
     }
 
-    pub(crate) async fn stream_cursor(&self, subject: &Subject) -> Result<Cursor, Unpublished> {
+    pub(crate) async fn stream_cursor(&self, subject: &Subject) -> Result<Cursor, PublishError> {
         self.reach_jetstream().await?;
         Ok(self.jetstream.stored.borrow().last.get(subject).copied().unwrap_or_default())
     }
 
-    /// Publishes the event after the cursor. One that is late is stored all the same, whether or not anybody still waits.
+    /// Publishes the event after the cursor. A delayed message is stored even if the publisher has
+    /// timed out.
     pub(crate) async fn publish(
         self: &Rc<Self>,
         event: &Rc<SealedEvent>,
         cursor: Cursor,
-    ) -> Result<Cursor, Unpublished> {
+    ) -> Result<Cursor, PublishError> {
         let (answer, answered) = oneshot::channel();
         let (world, sent) = (Rc::clone(self), Rc::clone(event));
-        // A connection does not outlast the server that loses its store.
+        // A server that loses its store also drops its connections.
         let server = self.jetstream.created();
-        self.exec.spawn(&self.wires, async move {
-            if world.network.is_rough.get() && world.exec.chance(1) {
+        self.exec.spawn(&self.background, async move {
+            if world.network.is_unreliable.get() && world.exec.chance(1) {
                 world.exec.pause(4_000..=8_000).await;
             }
             let is_reached = world.reach_jetstream().await.is_ok();
@@ -165,17 +163,17 @@ impl World {
                 let (subject, sequence) = (&sent.record.subject, sent.record.sequence);
                 world.note(&format!("jetstream {stream_sequence}: {subject} {sequence}"));
                 let mut in_order = world.invariants.stream_in_order.borrow_mut();
-                world.judge(in_order.stored(&sent));
+                world.check(in_order.stored(&sent));
             }
-            let acknowledgement_lost = world.network.is_rough.get() && world.exec.chance(2);
+            let acknowledgement_lost = world.network.is_unreliable.get() && world.exec.chance(2);
             if !acknowledgement_lost {
                 answer.send(stored).ok();
             }
         });
-        let acknowledged = match self.exec.timeout(ANSWER_LIMIT, answered).await {
+        let acknowledged = match self.exec.timeout(RESPONSE_TIMEOUT, answered).await {
             Some(Ok(stored)) => stored?,
-            Some(Err(_)) | None => return Err(Unpublished::Unreachable),
+            Some(Err(_)) | None => return Err(PublishError::Unreachable),
         };
-        cursor.after(event.record.sequence, acknowledged).ok_or(Unpublished::Dropped)
+        cursor.after(event.record.sequence, acknowledged).ok_or(PublishError::Dropped)
     }
 }

@@ -21,8 +21,8 @@ struct Wanted {
 }
 
 impl World {
-    /// Enrolls one machine, and then competes. It ends only after it has got a group without faults,
-    /// so a group that was abandoned and never expires keeps the run from coming to rest.
+    /// Enrolls one machine, and then competes. It ends only after it has got a group without
+    /// faults, so a group that was abandoned and never expires keeps the run from coming to rest.
     pub(crate) async fn job(self: Rc<Self>, index: usize) {
         let node = self.machines[index].node;
         let spec = Box::new(NodeSpec {
@@ -31,14 +31,14 @@ impl World {
             ..NodeSpec::default()
         });
         let create = CommandBody::CreateNode { node, name: None, spec, ports: Vec::new() };
-        while self.ask(create.clone()).await.is_err() {
+        while self.submit(create.clone()).await.is_err() {
             self.exec.pause(500..=2_000).await;
         }
-        self.ask(CommandBody::MakeAvailable { node }).await.ok();
+        self.submit(CommandBody::MakeAvailable { node }).await.ok();
         while !self.compete().await || self.faults.get() {
             self.exec.pause(0..=3_000).await;
         }
-        self.wishes.fulfil(index);
+        self.clients.mark_finished(index);
     }
 
     fn wanted(&self) -> Wanted {
@@ -67,15 +67,17 @@ impl World {
                 && held.iter().collect::<BTreeSet<_>>().len() == racks;
             let may_be_empty = !is_granted || request.ttl_seconds.is_some();
             let is_right = (is_granted && is_placed) || (may_be_empty && held.is_empty());
-            self.judge(require(is_right, &format!("{request:?} has nodes in the racks {held:?}")));
+            self.check(require(is_right, &format!("{request:?} has nodes in the racks {held:?}")));
         }
         while is_granted && self.exec.chance(50) {
             self.exec.pause(0..=4_000).await;
             let allocations = allocations.clone();
-            self.ask(CommandBody::RenewAllocations { allocations, ttl_seconds: None }).await.ok();
+            self.submit(CommandBody::RenewAllocations { allocations, ttl_seconds: None })
+                .await
+                .ok();
         }
         if is_granted && request.ttl_seconds.is_none() {
-            self.ask(CommandBody::DeleteAllocations { allocations }).await.ok();
+            self.submit(CommandBody::DeleteAllocations { allocations }).await.ok();
         }
         is_granted
     }
@@ -85,7 +87,7 @@ impl World {
         for ids in request.allocations.chunks(size) {
             let mut request = Box::new(request.clone());
             request.allocations = ids.to_vec();
-            if self.ask(CommandBody::AllocateNodes { request }).await.is_err() {
+            if self.submit(CommandBody::AllocateNodes { request }).await.is_err() {
                 return false;
             }
         }
@@ -102,11 +104,11 @@ impl World {
     pub(crate) async fn interrupt_allocations(self: Rc<Self>) {
         while self.faults.get() {
             self.exec.pause(3..=8).await;
-            if self.raft.is_under_way("allocate_nodes") && self.exec.chance(20) {
+            if self.raft.has_uncommitted("allocate_nodes") && self.exec.chance(20) {
                 self.depose();
             }
         }
-        self.wishes.operator_is_done.set(true);
+        self.clients.operator_is_done.set(true);
     }
 
     /// The leader's task.
@@ -122,7 +124,7 @@ impl World {
             let at = leader.clock.read(now);
             let allocations = leader.state.borrow().overdue_allocations(at, now - term.1);
             if !allocations.is_empty() {
-                self.ask(CommandBody::ExpireAllocations { allocations }).await.ok();
+                self.submit(CommandBody::ExpireAllocations { allocations }).await.ok();
             }
         }
     }

@@ -1,9 +1,10 @@
-//! A model of the cluster in one thread and virtual time, from one seed.
+//! A deterministic simulation of the cluster, in one thread and virtual time.
 //!
-//! What runs is the core itself: `State::apply` and `evolve`, `effects`, the ring, claims and epochs, plans, outcomes,
-//! `lease`, `workload`, `outbox` and `task`. Around it, modelled by their contracts: the replicated log, the network,
-//! JetStream, the image cache, BMCs, disks. Faults break all of it for a while; named invariants judge what happens,
-//! one file for each; then the faults stop, and everything that was asked for must come to pass.
+//! It runs the real core: `State::apply` and `evolve`, `effects`, the ring, claims and epochs,
+//! plans, outcomes, `lease`, `workload`, `outbox` and `task`. The replicated log, the network,
+//! JetStream, the image cache, BMCs and disks are models. A run injects faults into all of them and
+//! checks named invariants, one in each file. Then the faults stop, and all requested work must
+//! complete.
 //!
 //! [`search`] omits the processes and the network. It sends every kind of command to the core
 //! alone, and so reaches far more states in the same time.
@@ -43,10 +44,9 @@ use invariants::Violation;
 pub use sabotage::Sabotage;
 use world::{CONDUCTORS, MEMBERS, NODES, World};
 
-/// What came of one seed.
+/// The result of one seed.
 #[derive(Debug)]
 pub struct Report {
-    /// The seed.
     pub seed: u64,
     /// Digest of the whole trace: the same for the same seed.
     pub digest: u64,
@@ -54,16 +54,16 @@ pub struct Report {
     pub entries: usize,
     /// Virtual time that passed.
     pub elapsed: Duration,
-    /// What went wrong, if anything did.
+    /// `None` if the run passed.
     pub failure: Option<Failure>,
 }
 
 /// A broken invariant, or a panic.
 #[derive(Debug)]
 pub struct Failure {
-    /// Name of the invariant; its file says why it matters.
+    /// The name of the invariant, whose file explains it.
     pub invariant: &'static str,
-    /// What was seen.
+    /// The observation that contradicts it.
     pub what: String,
     /// The last lines of the trace.
     pub trace: Vec<String>,
@@ -104,22 +104,22 @@ pub fn run_jobs(seed: u64, sabotage: Option<Sabotage>) -> Report {
 
 fn start_users(world: &Rc<World>) {
     for index in 0..NODES {
-        world.exec.spawn(&world.wires, Rc::clone(world).user(index));
+        world.exec.spawn(&world.background, Rc::clone(world).user(index));
     }
-    world.exec.spawn(&world.wires, Rc::clone(world).operator());
+    world.exec.spawn(&world.background, Rc::clone(world).operator());
 }
 
 fn start_jobs(world: &Rc<World>) {
     for index in 0..NODES {
-        world.exec.spawn(&world.wires, Rc::clone(world).job(index));
+        world.exec.spawn(&world.background, Rc::clone(world).job(index));
     }
-    world.exec.spawn(&world.wires, Rc::clone(world).interrupt_allocations());
-    world.exec.spawn(&world.wires, Rc::clone(world).expire_allocations());
+    world.exec.spawn(&world.background, Rc::clone(world).interrupt_allocations());
+    world.exec.spawn(&world.background, Rc::clone(world).expire_allocations());
 }
 
 fn simulate(seed: u64, sabotage: Option<Sabotage>, start_clients: fn(&Rc<World>)) -> Report {
     let world = World::new(seed, sabotage);
-    let ran = catch_unwind(AssertUnwindSafe(|| live(&world, start_clients)));
+    let ran = catch_unwind(AssertUnwindSafe(|| run_phases(&world, start_clients)));
     let violation = match ran {
         Ok(()) => world.violation(),
         Err(_) => Some(Violation::new("no_panic", "a part of the cluster panicked; see above")),
@@ -139,15 +139,15 @@ fn simulate(seed: u64, sabotage: Option<Sabotage>, start_clients: fn(&Rc<World>)
     report
 }
 
-/// Faults and wishes; then rest; then the verdict.
-fn live(world: &Rc<World>, start_clients: fn(&Rc<World>)) {
+/// Runs the clients under faults, waits for quiescence, and checks the final state.
+fn run_phases(world: &Rc<World>, start_clients: fn(&Rc<World>)) {
     world.set_clocks();
     (0..MEMBERS).for_each(|index| world.start_member(index));
     (0..CONDUCTORS).for_each(|index| world.start_conductor(index));
-    world.exec.spawn(&world.wires, Rc::clone(world).elections());
-    world.exec.spawn(&world.wires, Rc::clone(world).form());
+    world.exec.spawn(&world.background, Rc::clone(world).elections());
+    world.exec.spawn(&world.background, Rc::clone(world).bootstrap());
     start_clients(world);
-    world.exec.spawn(&world.wires, Rc::clone(world).break_things());
+    world.exec.spawn(&world.background, Rc::clone(world).inject_faults());
 
     let calm_since = Cell::new(None);
     world.exec.run_until(|| {
@@ -160,18 +160,18 @@ fn live(world: &Rc<World>, start_clients: fn(&Rc<World>)) {
     });
     if world.violation().is_none() {
         if is_at_rest(world) {
-            world.judge_the_end();
+            world.check_final_state();
         } else {
-            world.judge(Err(Violation::new("everything_comes_to_rest", unrest(world))));
+            world.check(Err(Violation::new("everything_comes_to_rest", unfinished_work(world))));
         }
     }
 }
 
-/// Everybody has what they want, every member knows it, and the stream too.
+/// Whether all clients are done, all members have applied the log, and all events are published.
 fn is_at_rest(world: &World) -> bool {
     let entries = world.raft.committed.get().len();
-    world.wishes.fulfilled() == NODES
-        && world.wishes.operator_is_done.get()
+    world.clients.finished() == NODES
+        && world.clients.operator_is_done.get()
         && world.members.iter().all(|member| *member.applied.get() == entries)
         && unpublished(world).is_empty()
 }
@@ -184,8 +184,8 @@ fn unpublished(world: &World) -> Vec<String> {
     state.subjects().filter(behind).map(|subject| subject.to_string()).collect()
 }
 
-/// What is still missing, an hour after the last fault.
-fn unrest(world: &World) -> String {
+/// Describes the work that is unfinished at the liveness limit.
+fn unfinished_work(world: &World) -> String {
     let state = world.members[0].state.borrow();
     let nodes: Vec<_> = state
         .nodes()
@@ -202,7 +202,7 @@ fn unrest(world: &World) -> String {
         .collect();
     format!(
         "{} of {NODES} users have what they want; not published: {:?}; {}; {}",
-        world.wishes.fulfilled(),
+        world.clients.finished(),
         unpublished(world),
         nodes.join("; "),
         rollouts.join("; ")

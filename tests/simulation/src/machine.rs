@@ -1,4 +1,4 @@
-//! Machines: a power switch, a boot device, a disk, and a BMC that obeys whoever has its password.
+//! A model of a machine: its power state, boot device, disk, and a BMC without fencing.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -12,17 +12,16 @@ use crate::disk::{Disk, Image};
 use crate::executor::{Executor, Process};
 use crate::world::World;
 
-/// What it starts from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum BootDevice {
     /// The agent.
     Ramdisk,
-    /// What was deployed.
+    /// The deployed system.
     #[default]
     Disk,
 }
 
-/// What a BMC is told.
+/// A request to a BMC.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Order {
     ReadPower,
@@ -30,28 +29,26 @@ pub(crate) enum Order {
     Power(PowerState),
 }
 
-/// What an agent keeps across its own restarts, until the machine's next boot.
+/// The agent's state that survives its restarts, until the machine's next boot.
 #[derive(Debug, Clone)]
 pub(crate) struct Memory {
     pub(crate) token: String,
     pub(crate) epoch: u64,
 }
 
-/// A machine.
 #[derive(Debug)]
 pub(crate) struct Machine {
     index: usize,
     pub(crate) node: NodeId,
-    /// The agent's.
+    /// The agent's process.
     process: RefCell<Process>,
     is_on: Cell<bool>,
-    /// Its BMC hangs.
-    pub(crate) is_deaf: Cell<bool>,
+    pub(crate) is_bmc_hung: Cell<bool>,
     boot_device: Cell<BootDevice>,
     pub(crate) disk: RefCell<Disk>,
-    /// Of the boot it is in; none unless an agent runs, or would if it had not crashed.
+    /// Set while the machine runs the ramdisk, even if the agent has crashed.
     pub(crate) memory: RefCell<Option<Memory>>,
-    /// What it runs, if it started from its disk.
+    /// The running image, if the machine booted from its disk.
     pub(crate) booted: Cell<Option<Image>>,
 }
 
@@ -62,7 +59,7 @@ impl Machine {
             node: NodeId::new(Uuid::from_u128(0xb_0000 + index as u128)),
             process: RefCell::new(exec.process()),
             is_on: Cell::default(),
-            is_deaf: Cell::default(),
+            is_bmc_hung: Cell::default(),
             boot_device: Cell::default(),
             disk: RefCell::default(),
             memory: RefCell::default(),
@@ -70,7 +67,7 @@ impl Machine {
         }
     }
 
-    /// The agent's process: the one that runs, or the last one that did.
+    /// The agent's current or most recent process.
     pub(crate) fn process(&self) -> Process {
         self.process.borrow().clone()
     }
@@ -86,8 +83,8 @@ impl World {
         machine.expect("users enrol only machines that there are")
     }
 
-    /// Tells a machine's BMC to do something. An order that was sent is carried out within a tenth of a second or not at
-    /// all, whether or not its sender still waits: that much is asked of a BMC, or nothing could fence it.
+    /// Sends an order to a machine's BMC. The order takes effect within 100 ms or never, even if
+    /// its sender is cancelled. Without such a bound, a BMC could not be fenced.
     pub(crate) async fn bmc(
         self: &Rc<Self>,
         machine: &Machine,
@@ -96,26 +93,26 @@ impl World {
     ) -> Result<PowerState, String> {
         let (answer, answered) = oneshot::channel();
         let (world, index) = (Rc::clone(self), machine.index);
-        self.exec.spawn(&self.wires, async move {
+        self.exec.spawn(&self.background, async move {
             world.exec.pause(5..=100).await;
-            let is_refused = world.network.is_rough.get() && world.exec.chance(5);
-            if is_refused || world.machines[index].is_deaf.get() {
+            let is_refused = world.network.is_unreliable.get() && world.exec.chance(5);
+            if is_refused || world.machines[index].is_bmc_hung.get() {
                 return;
             }
-            world.obey(index, epoch, order);
+            world.execute_order(index, epoch, order);
             world.exec.pause(1..=50).await;
-            if !(world.network.is_rough.get() && world.exec.chance(3)) {
+            if !(world.network.is_unreliable.get() && world.exec.chance(3)) {
                 answer.send(world.machines[index].power()).ok();
             }
         });
         answered.await.map_err(|_| "the BMC does not answer".to_owned())
     }
 
-    fn obey(self: &Rc<Self>, index: usize, epoch: u64, order: Order) {
+    fn execute_order(self: &Rc<Self>, index: usize, epoch: u64, order: Order) {
         let machine = &self.machines[index];
         if order != Order::ReadPower {
             self.note(&format!("machine {index}: BMC obeys {order:?} of epoch {epoch}"));
-            self.judge(self.invariants.one_driver.borrow_mut().bmc_obeyed(machine.node, epoch));
+            self.check(self.invariants.one_driver.borrow_mut().bmc_obeyed(machine.node, epoch));
         }
         match order {
             Order::ReadPower => {}
@@ -125,7 +122,7 @@ impl World {
         }
     }
 
-    /// Ends whatever runs on a machine, in the middle of whatever it does.
+    /// Cuts the power, which kills the agent and may lose unflushed writes.
     pub(crate) fn lose_power(&self, index: usize) {
         let machine = &self.machines[index];
         if machine.is_on.replace(false) {
@@ -133,7 +130,7 @@ impl World {
             *machine.memory.borrow_mut() = None;
             machine.booted.set(None);
             machine.disk.borrow_mut().lose_power(&self.exec);
-            self.look_at_disk(index);
+            self.check_disk(index);
         }
     }
 
@@ -170,9 +167,9 @@ impl World {
         });
     }
 
-    /// What must be so of a disk whenever something was written, or lost.
-    pub(crate) fn look_at_disk(&self, index: usize) {
+    /// Checks the disk's invariant after a write or a power loss.
+    pub(crate) fn check_disk(&self, index: usize) {
         let machine = &self.machines[index];
-        self.judge(self.invariants.no_half_image.judge(machine.node, &machine.disk.borrow()));
+        self.check(self.invariants.no_half_image.check(machine.node, &machine.disk.borrow()));
     }
 }

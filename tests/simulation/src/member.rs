@@ -1,5 +1,5 @@
-//! A member of the API: applies the log with `State::apply`, answers, expires silent conductors, crashes, and comes back
-//! from its snapshot and the log.
+//! A model of an API member. It applies the log with `State::apply`, serves requests, expires
+//! conductors' leases, and recovers from a crash with its snapshot and the log.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -18,25 +18,25 @@ use crate::sabotage::Sabotage;
 use crate::sync::Watch;
 use crate::world::World;
 
-/// How long a conductor may be silent.
+/// A conductor expires after this long without a heartbeat.
 pub(crate) const LEASE: Duration = Duration::from_secs(3);
 
 /// Entries between two snapshots.
 const SNAPSHOT_EVERY: usize = 150;
 
-/// A member, through all its lives.
+/// A member, across restarts.
 #[derive(Debug)]
 pub(crate) struct Member {
     process: RefCell<Process>,
     pub(crate) clock: WallClock,
-    /// Entries that it has applied.
+    /// The number of entries that it has applied.
     pub(crate) applied: Watch<usize>,
     pub(crate) state: RefCell<State>,
     pub(crate) history: RefCell<Vec<Rc<SealedEvent>>>,
     /// By entry, in the order of its commands.
     outcomes: RefCell<BTreeMap<usize, Vec<Outcome>>>,
     leases: RefCell<Leases>,
-    /// What it has on its disk beside the log: the entries that went into it, and a state.
+    /// The durable snapshot: the number of entries that it covers, and the encoded state.
     snapshot: RefCell<(usize, Vec<u8>)>,
     /// It applies nothing while its disk hangs.
     pub(crate) is_stalled: Cell<bool>,
@@ -67,7 +67,7 @@ impl Member {
 }
 
 impl World {
-    /// Ends a member's process; what it had not written is gone.
+    /// Kills a member's process, which loses its volatile state.
     pub(crate) fn crash_member(&self, index: usize) {
         self.note(&format!("member {index} crashes"));
         self.exec.kill(&self.members[index].process());
@@ -82,7 +82,7 @@ impl World {
         member.log_ends_at.set(None);
     }
 
-    /// Starts a member from what is on its disk.
+    /// Starts a member from its snapshot and log.
     pub(crate) fn start_member(self: &Rc<Self>, index: usize) {
         let member = &self.members[index];
         if let Some(kept) = member.log_ends_at.get() {
@@ -109,8 +109,8 @@ impl World {
         if self.is_sabotaged(Sabotage::MemberLosesEvent) {
             member.history.borrow_mut().pop();
         }
-        let whole = self.invariants.history_is_whole.judge(index, &member.history.borrow(), &state);
-        self.judge(whole);
+        let whole = self.invariants.history_is_whole.check(index, &member.history.borrow(), &state);
+        self.check(whole);
         *member.state.borrow_mut() = state;
         *member.leases.borrow_mut() = Leases::default();
         member.outcomes.borrow_mut().clear();
@@ -120,7 +120,7 @@ impl World {
         self.exec.spawn(&process, Rc::clone(self).expire_conductors(index));
     }
 
-    /// Applies what is committed, more or less late.
+    /// Applies committed entries, with random delays.
     async fn apply_log(self: Rc<Self>, index: usize) {
         let member = &self.members[index];
         loop {
@@ -129,7 +129,7 @@ impl World {
             while member.is_stalled.get() || !self.follows_leader(index) {
                 self.exec.pause(50..=100).await;
             }
-            if self.network.is_rough.get() && self.exec.chance(20) {
+            if self.network.is_unreliable.get() && self.exec.chance(20) {
                 self.exec.pause(0..=50).await;
             }
             let entry = Rc::clone(&self.raft.committed.get()[next]);
@@ -137,7 +137,7 @@ impl World {
         }
     }
 
-    /// Whether a member is told what is committed.
+    /// Whether a member receives commits from a leader.
     pub(crate) fn follows_leader(&self, member: usize) -> bool {
         let leader = self.raft.leader();
         leader.is_some_and(|it| {
@@ -145,20 +145,20 @@ impl World {
         })
     }
 
-    fn apply(&self, index: usize, place: usize, entry: &Entry) {
+    fn apply(&self, index: usize, position: usize, entry: &Entry) {
         let member = &self.members[index];
         let mut outcomes = Vec::new();
         for command in decode(entry) {
             let (outcome, events) = member.state.borrow_mut().apply(&command);
             member.history.borrow_mut().extend(events.iter().cloned().map(Rc::new));
-            self.applied(index, (place, outcomes.len()), &command, &outcome, &events);
+            self.applied(index, (position, outcomes.len()), &command, &outcome, &events);
             outcomes.push(outcome);
         }
-        member.outcomes.borrow_mut().insert(place, outcomes);
-        member.applied.set(place);
-        if place.is_multiple_of(SNAPSHOT_EVERY) {
+        member.outcomes.borrow_mut().insert(position, outcomes);
+        member.applied.set(position);
+        if position.is_multiple_of(SNAPSHOT_EVERY) {
             let stored = serde_json::to_vec(&*member.state.borrow()).expect("it is plain data");
-            *member.snapshot.borrow_mut() = (place, stored);
+            *member.snapshot.borrow_mut() = (position, stored);
         }
     }
 
@@ -168,22 +168,22 @@ impl World {
         member: usize,
         entry: Entry,
     ) -> Option<Vec<Outcome>> {
-        let place = self.append(member, entry).await?;
+        let position = self.append(member, entry).await?;
         let member = &self.members[member];
-        member.applied.until(|applied| (*applied >= place).then_some(())).await;
-        member.outcomes.borrow().get(&place).cloned()
+        member.applied.until(|applied| (*applied >= position).then_some(())).await;
+        member.outcomes.borrow().get(&position).cloned()
     }
 
-    /// A member's state, with all that was acknowledged before the question.
+    /// A linearizable read: the state includes every command acknowledged before the call.
     pub(crate) async fn latest_state(self: &Rc<Self>, member: usize) -> Option<State> {
-        let place = self.read_index(member).await?;
+        let position = self.read_index(member).await?;
         let member = &self.members[member];
-        let reached = member.applied.until(|applied| (*applied >= place).then_some(()));
+        let reached = member.applied.until(|applied| (*applied >= position).then_some(()));
         self.exec.timeout(Duration::from_secs(5), reached).await?;
         Some(member.state.borrow().clone())
     }
 
-    /// Takes a heartbeat; the lease that is granted, by a leader that a majority confirms.
+    /// Handles a heartbeat. Only a leader that a quorum confirms grants a lease.
     pub(crate) async fn heartbeat_at(
         self: Rc<Self>,
         index: usize,
@@ -200,7 +200,7 @@ impl World {
         (leads() && self.read_index(index).await.is_some() && leads()).then_some(LEASE)
     }
 
-    /// The leader's watch over conductors. A member learns late that it no longer leads.
+    /// Expires overdue conductors while this member leads. It may learn late that it was deposed.
     async fn expire_conductors(self: Rc<Self>, index: usize) {
         let member = &self.members[index];
         loop {
@@ -219,7 +219,7 @@ impl World {
         }
     }
 
-    /// Proposes a command of the member's own, once.
+    /// Proposes a command with the member as its actor, without retrying.
     pub(crate) async fn propose_own(
         self: Rc<Self>,
         member: usize,
@@ -230,8 +230,8 @@ impl World {
         self.propose_at(member, encode(&[command])).await?.pop()
     }
 
-    /// Gives the cluster its identity, as the member does that forms it.
-    pub(crate) async fn form(self: Rc<Self>) {
+    /// Gives the cluster its identity, as the bootstrapping member does.
+    pub(crate) async fn bootstrap(self: Rc<Self>) {
         let cluster_id = ClusterId::new(self.exec.uuid());
         let feature_level = FeatureLevel::SUPPORTED;
         while Rc::clone(&self)
@@ -241,7 +241,7 @@ impl World {
         {}
     }
 
-    /// Binds an agent to its node, or finds it bound, and tells it who drives the node.
+    /// Binds an agent to its node unless it is already bound, and returns the node's conductor.
     pub(crate) async fn look_up_at(
         self: Rc<Self>,
         member: usize,
@@ -254,7 +254,7 @@ impl World {
         if found.agent.as_ref().is_some_and(|agent| agent.token_digest == token) {
             return Some(Ok(owner));
         }
-        // The core takes digests as they come: here a token is its own.
+        // The core treats digests as opaque, so the token serves as its own digest.
         let body =
             CommandBody::BindAgent { node, token_digest: token.clone(), held_digest: Some(token) };
         let at = self.members[member].clock.read(self.exec.now());
@@ -266,7 +266,7 @@ impl World {
     }
 }
 
-/// Commands as they are in the log.
+/// Encodes commands as a log entry.
 pub(crate) fn encode(commands: &[Command]) -> Entry {
     serde_json::to_vec(commands).expect("commands are plain data").into()
 }
@@ -275,7 +275,7 @@ fn decode(entry: &Entry) -> Vec<Command> {
     serde_json::from_slice(entry).expect("commands that were written can be read")
 }
 
-/// A state that has forgotten which commands it has seen.
+/// A copy of the state without the outcomes that deduplicate commands.
 fn without_outcomes(state: &State) -> State {
     let mut stored = serde_json::to_value(state).expect("a state is plain data");
     stored["outcomes"] = serde_json::Value::Array(Vec::new());

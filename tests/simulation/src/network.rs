@@ -1,4 +1,4 @@
-//! Messages between hosts: lost, delayed, doubled and cut off as the weather has it.
+//! A model of the network, with partitions and lost, delayed or duplicated messages.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
@@ -12,7 +12,6 @@ use crate::executor::race;
 use crate::sync::Watch;
 use crate::world::World;
 
-/// A place on the network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Host {
     User,
@@ -21,13 +20,13 @@ pub(crate) enum Host {
     Machine(usize),
 }
 
-/// How messages fare.
+/// The current network faults.
 #[derive(Debug, Default)]
 pub(crate) struct Network {
-    /// No message of these passes, in either direction.
+    /// The pairs of hosts that are partitioned, in both directions.
     cut: RefCell<BTreeSet<(Host, Host)>>,
-    /// Whether single messages are lost, doubled or late.
-    pub(crate) is_rough: Cell<bool>,
+    /// Whether messages are randomly lost, duplicated or delayed.
+    pub(crate) is_unreliable: Cell<bool>,
 }
 
 impl Network {
@@ -52,18 +51,18 @@ impl Network {
 const DEAD_AFTER: Duration = Duration::from_secs(7);
 
 impl World {
-    /// How long a message is under way.
-    pub(crate) fn travel_time(&self) -> Duration {
-        let late = self.network.is_rough.get() && self.exec.chance(5);
+    /// A random latency for one message.
+    pub(crate) fn latency(&self) -> Duration {
+        let late = self.network.is_unreliable.get() && self.exec.chance(5);
         self.exec.between(if late { 100..=2_000 } else { 0..=5 })
     }
 
     fn is_lost(&self, from: Host, to: Host) -> bool {
-        self.network.is_cut(from, to) || (self.network.is_rough.get() && self.exec.chance(2))
+        self.network.is_cut(from, to) || (self.network.is_unreliable.get() && self.exec.chance(2))
     }
 
-    /// Has `serve` done at `to`, once or, when the message is doubled, twice. None when no answer came within `limit`:
-    /// whether it was done is not known then.
+    /// Runs `serve` on `to`, twice if the request is duplicated. Returns `None` if no response
+    /// arrives within `limit`; the request may still have been served.
     pub(crate) async fn call<R: 'static>(
         self: &Rc<Self>,
         from: Host,
@@ -74,20 +73,20 @@ impl World {
         let (answer, answered) = oneshot::channel();
         let answer = Rc::new(RefCell::new(Some(answer)));
         let serve = Rc::new(serve);
-        let doubled = self.network.is_rough.get() && self.exec.chance(2);
+        let doubled = self.network.is_unreliable.get() && self.exec.chance(2);
         for _ in 0..=usize::from(doubled) {
             let (world, answer, serve) = (Rc::clone(self), Rc::clone(&answer), Rc::clone(&serve));
-            self.exec.spawn(&self.wires, async move {
-                world.exec.sleep(world.travel_time()).await;
+            self.exec.spawn(&self.background, async move {
+                world.exec.sleep(world.latency()).await;
                 if world.is_lost(from, to) {
                     return;
                 }
                 let (receiver, exec) = (world.process_of(to), Rc::clone(&world.exec));
                 exec.spawn(&receiver, async move {
                     let done = serve().await;
-                    world.exec.sleep(world.travel_time()).await;
+                    world.exec.sleep(world.latency()).await;
                     let waiting = answer.borrow_mut().take().filter(|_| !world.is_lost(to, from));
-                    // Whoever asked may have given up.
+                    // The caller may have timed out.
                     waiting.and_then(|waiting| waiting.send(done).ok());
                 });
             });
@@ -98,31 +97,31 @@ impl World {
 
 /// Messages in one direction, in order.
 #[derive(Debug)]
-struct Lane<M> {
+struct Channel<M> {
     queue: VecDeque<(Duration, M)>,
-    /// Its writer is gone: after what is queued comes the end.
+    /// The sender was dropped. Queued messages are still delivered.
     is_closed: bool,
 }
 
-type Shared<M> = Rc<Watch<Lane<M>>>;
+type Shared<M> = Rc<Watch<Channel<M>>>;
 
-/// One end of a connection: messages arrive in order or not at all. Dropped, it closes.
+/// One end of a connection. Messages arrive in order or not at all. Dropping it closes it.
 pub(crate) struct Connection<Out, In> {
     world: Rc<World>,
     ends: (Host, Host),
     out: Shared<Out>,
     arriving: Shared<In>,
-    /// Since when nothing passes any more, though neither end knows.
+    /// The time since which the connection silently drops all messages.
     dead_since: Rc<Watch<Option<Duration>>>,
 }
 
-/// A connection between two hosts: its two ends.
+/// Connects two hosts, and returns both ends.
 pub(crate) fn connect<A, B>(
     world: &Rc<World>,
     from: Host,
     to: Host,
 ) -> (Connection<A, B>, Connection<B, A>) {
-    let (there, back) = (Lane::open(), Lane::open());
+    let (there, back) = (Channel::open(), Channel::open());
     let dead_since = Rc::new(Watch::new(None));
     let near = Connection {
         world: Rc::clone(world),
@@ -141,7 +140,7 @@ pub(crate) fn connect<A, B>(
     (near, far)
 }
 
-impl<M> Lane<M> {
+impl<M> Channel<M> {
     fn open() -> Shared<M> {
         Rc::new(Watch::new(Self { queue: VecDeque::new(), is_closed: false }))
     }
@@ -153,10 +152,10 @@ impl<Out, In> Connection<Out, In> {
             self.dead_since.set(Some(self.world.exec.now()));
         }
         if self.dead_since.get().is_none() {
-            let at = self.world.exec.now() + self.world.travel_time();
-            self.out.update(|lane| {
-                let after_the_last = lane.queue.back().map_or(at, |(last, _)| at.max(*last));
-                lane.queue.push_back((after_the_last, message));
+            let at = self.world.exec.now() + self.world.latency();
+            self.out.update(|channel| {
+                let after_the_last = channel.queue.back().map_or(at, |(last, _)| at.max(*last));
+                channel.queue.push_back((after_the_last, message));
             });
         }
     }
@@ -170,13 +169,13 @@ impl<Out, In> Connection<Out, In> {
     }
 
     async fn next(&self) -> Option<In> {
-        let due = self.arriving.until(|lane| match lane.queue.front() {
+        let due = self.arriving.until(|channel| match channel.queue.front() {
             Some((due, _)) => Some(Some(*due)),
-            None => lane.is_closed.then_some(None),
+            None => channel.is_closed.then_some(None),
         });
         let due = due.await?;
         self.world.exec.sleep_until(due).await;
-        self.arriving.update(|lane| lane.queue.pop_front()).map(|(_, message)| message)
+        self.arriving.update(|channel| channel.queue.pop_front()).map(|(_, message)| message)
     }
 
     async fn found_dead(&self) {
@@ -188,7 +187,7 @@ impl<Out, In> Connection<Out, In> {
 impl<Out, In> Drop for Connection<Out, In> {
     fn drop(&mut self) {
         if self.dead_since.get().is_none() {
-            self.out.update(|lane| lane.is_closed = true);
+            self.out.update(|channel| channel.is_closed = true);
         }
     }
 }

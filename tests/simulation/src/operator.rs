@@ -1,4 +1,4 @@
-//! An operator who gives all machines one image, as rollouts, while their users do what they like with them.
+//! An operator who runs rollouts on all machines, concurrently with their users' requests.
 
 use std::rc::Rc;
 
@@ -14,15 +14,15 @@ use bessemer_domain::{CommandBody, State};
 use crate::world::World;
 
 impl World {
-    /// Rolls out one thing after another while things go wrong, then sees to it that nothing of it is left.
+    /// Runs rollouts in sequence during the fault phase, and waits for the last one to end.
     pub(crate) async fn operator(self: Rc<Self>) {
         while self.faults.get() {
             self.exec.pause(3_000..=20_000).await;
             if let Some(rollout) = self.begin_rollout().await {
-                self.see_to(rollout).await;
+                self.steer_until_ended(rollout).await;
             }
         }
-        self.wishes.operator_is_done.set(true);
+        self.clients.operator_is_done.set(true);
         self.note("the operator is done");
     }
 
@@ -50,21 +50,21 @@ impl World {
         let nodes = self.machines.iter().map(|machine| machine.node).collect();
         let spec = Box::new(spec);
         let body = CommandBody::CreateRollout { rollout, spec, nodes, image_bytes: None };
-        // Perhaps no machine can take part now.
-        self.ask(body).await.ok().map(|_| rollout)
+        // Rejected if no machine is eligible.
+        self.submit(body).await.ok().map(|_| rollout)
     }
 
-    /// Steers a rollout this way and that until it has ended.
-    async fn see_to(self: &Rc<Self>, rollout: RolloutId) {
+    /// Randomly pauses, resumes or aborts a rollout until it has ended.
+    async fn steer_until_ended(self: &Rc<Self>, rollout: RolloutId) {
         loop {
             self.exec.pause(500..=8_000).await;
             let Some(state) = self.read_state().await else { continue };
             let Some(found) = state.rollout(rollout) else { return };
             if let Some(body) = self.call_back(&state, found) {
-                self.ask(body).await.ok();
+                self.submit(body).await.ok();
             }
             if let Some(body) = end_hold(&state, found) {
-                self.ask(body).await.ok();
+                self.submit(body).await.ok();
             }
             let verb = match found.standing {
                 Standing::Completed | Standing::Aborted if found.in_flight.is_empty() => return,
@@ -77,11 +77,11 @@ impl World {
                 Standing::Running => continue,
             };
             // It may have ended since.
-            self.ask(CommandBody::SteerRollout { rollout, verb }).await.ok();
+            self.submit(CommandBody::SteerRollout { rollout, verb }).await.ok();
         }
     }
 
-    /// What they say of a machine that a rollout has deployed, if there is one that is not known to be well.
+    /// A health report for a node of the rollout that is in the stage `checking`, if there is one.
     fn call_back(&self, state: &State, rollout: &Rollout) -> Option<CommandBody> {
         let mut all = stages(state, rollout);
         let (node, ..) = all.find(|(_, stage, _)| *stage == Stage::Checking)?;

@@ -1,5 +1,5 @@
-//! The replicated log by its contract: one order, nothing lost that was acknowledged, leaders that come and go, and
-//! proposals of which it is never quite sure whether they made it.
+//! A model of the replicated log. Entries are totally ordered, and acknowledged ones are never
+//! lost. Leaders change, and a proposal that times out may still commit.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -10,24 +10,24 @@ use crate::network::Host;
 use crate::sync::Watch;
 use crate::world::{MEMBERS, World};
 
-/// A member answers within this, or not at all.
+/// The timeout of a proposal or a linearizable read.
 const PROPOSAL_LIMIT: Duration = Duration::from_secs(5);
 
 /// Pause before a proposal that found no leader is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Commands, encoded.
+/// An encoded batch of commands.
 pub(crate) type Entry = Rc<[u8]>;
 
-/// The log, and who leads.
+/// The log and its leader.
 #[derive(Debug, Default)]
 pub(crate) struct Raft {
     pub(crate) committed: Watch<Vec<Entry>>,
     leader: Watch<Option<usize>>,
-    /// Proposals that a leader has taken and that no majority has yet.
-    under_way: RefCell<BTreeMap<u64, Entry>>,
-    /// Where proposals ended up, by number.
-    places: Watch<BTreeMap<u64, usize>>,
+    /// Proposals that a leader has accepted but not yet replicated to a quorum.
+    uncommitted: RefCell<BTreeMap<u64, Entry>>,
+    /// The log position of each committed proposal, by proposal number.
+    positions: Watch<BTreeMap<u64, usize>>,
     proposals: Cell<u64>,
 }
 
@@ -37,32 +37,32 @@ impl Raft {
     }
 
     /// Whether an uncommitted proposal has a command with this name.
-    pub(crate) fn is_under_way(&self, command: &str) -> bool {
-        self.under_way.borrow().values().any(|it| String::from_utf8_lossy(it).contains(command))
+    pub(crate) fn has_uncommitted(&self, command: &str) -> bool {
+        self.uncommitted.borrow().values().any(|it| String::from_utf8_lossy(it).contains(command))
     }
 
     fn commit(&self, number: u64) {
-        let Some(entry) = self.under_way.borrow_mut().remove(&number) else { return };
-        let place = self.committed.update(|log| {
+        let Some(entry) = self.uncommitted.borrow_mut().remove(&number) else { return };
+        let position = self.committed.update(|log| {
             log.push(entry);
             log.len()
         });
-        self.places.update(|places| places.insert(number, place));
+        self.positions.update(|positions| positions.insert(number, position));
     }
 }
 
 impl World {
     /// Whether a member reaches a majority, itself included.
     pub(crate) fn reaches_majority(&self, member: usize) -> bool {
-        let hears = |other: &usize| {
+        let is_reachable = |other: &usize| {
             self.members[*other].process().is_alive()
                 && !self.network.is_cut(Host::Member(member), Host::Member(*other))
         };
         self.members[member].process().is_alive()
-            && (0..MEMBERS).filter(hears).count() * 2 > MEMBERS
+            && (0..MEMBERS).filter(is_reachable).count() * 2 > MEMBERS
     }
 
-    /// Elects a leader whenever there is none that a majority hears.
+    /// Elects a leader whenever no leader reaches a quorum.
     pub(crate) async fn elections(self: Rc<Self>) {
         loop {
             let leader = self.raft.leader();
@@ -80,30 +80,30 @@ impl World {
         }
     }
 
-    /// Ends the leader's term. What it had under way reached a majority, or did not.
+    /// Ends the leader's term. Each uncommitted proposal is randomly committed or dropped.
     pub(crate) fn depose(&self) {
         if self.raft.leader().is_some() {
             self.note("raft: no leader");
             self.raft.leader.set(None);
         }
-        let under_way: Vec<_> = self.raft.under_way.borrow().keys().copied().collect();
-        for number in under_way {
+        let uncommitted: Vec<_> = self.raft.uncommitted.borrow().keys().copied().collect();
+        for number in uncommitted {
             if self.exec.chance(50) {
                 self.raft.commit(number);
             } else {
-                self.raft.under_way.borrow_mut().remove(&number);
+                self.raft.uncommitted.borrow_mut().remove(&number);
             }
         }
     }
 
-    /// Puts an entry into the log by way of `member`. The place it got; none when that is not known in time.
+    /// Appends an entry through `member`. Returns its position, or `None` on a timeout.
     pub(crate) async fn append(self: &Rc<Self>, member: usize, entry: Entry) -> Option<usize> {
         let this = Rc::clone(self);
         let appending = async move {
             let leader = this.reachable_leader(member).await;
             this.raft.proposals.set(this.raft.proposals.get() + 1);
             let number = this.raft.proposals.get();
-            this.raft.under_way.borrow_mut().insert(number, entry);
+            this.raft.uncommitted.borrow_mut().insert(number, entry);
             let (raft, leads) = (Rc::clone(&this), this.process_of(Host::Member(leader)));
             this.exec.spawn(&leads, async move {
                 raft.exec.pause(1..=8).await;
@@ -111,12 +111,12 @@ impl World {
                     raft.raft.commit(number);
                 }
             });
-            this.raft.places.until(|places| places.get(&number).copied()).await
+            this.raft.positions.until(|positions| positions.get(&number).copied()).await
         };
         self.exec.timeout(PROPOSAL_LIMIT, appending).await
     }
 
-    /// The length of the log as a leader confirms it: what a linearizable read has to have applied.
+    /// The log length that a leader confirms. A linearizable read waits until that much is applied.
     pub(crate) async fn read_index(self: &Rc<Self>, member: usize) -> Option<usize> {
         let this = Rc::clone(self);
         let confirming = async move {
@@ -130,7 +130,7 @@ impl World {
         loop {
             if let Some(leader) = self.raft.leader() {
                 if leader != member {
-                    self.exec.sleep(self.travel_time()).await;
+                    self.exec.sleep(self.latency()).await;
                 }
                 let cut = self.network.is_cut(Host::Member(member), Host::Member(leader));
                 if self.raft.leader() == Some(leader) && !cut && self.reaches_majority(leader) {

@@ -1,24 +1,24 @@
-//! Defects built in on purpose, by tests only: each must be found by an invariant, or that invariant proves nothing.
+//! Deliberate defects, with which tests prove that the invariants can fail.
 
-/// What is broken.
+/// A deliberate defect in the model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Sabotage {
-    /// An agent that is asked again for a task it has ended begins it again.
+    /// An agent reruns a finished task when the request is repeated.
     AgentForgetsAnswers,
     /// Agents write the partition table first.
     TableFirst,
-    /// Publishers publish without expecting anything of the stream.
+    /// Publishers omit the expected stream sequence.
     PublisherSkipsFence,
-    /// Publishers never look whether the stream was emptied.
+    /// Publishers never check whether the stream was emptied.
     PublisherSkipsAudit,
-    /// A conductor acts on as if it were always heard.
+    /// A conductor keeps working after its lease has expired.
     ConductorIgnoresLease,
-    /// Conductors miss some of the changes that they must look at.
+    /// Conductors miss some change notifications.
     ConductorMissesChanges,
     /// A member's snapshot holds no outcomes.
     SnapshotWithoutOutcomes,
-    /// A member that comes back has lost an event.
+    /// A member loses an event when it restarts.
     MemberLosesEvent,
     /// A member whose log has lost acknowledged entries starts and votes.
     MemberVotesWithShortLog,

@@ -1,11 +1,11 @@
-//! What tasks share: a value that can be waited on, and a queue.
+//! Synchronization between tasks: a watched value and a queue.
 
 use std::cell::{Ref, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
-/// A value, and whoever waits for it to change.
+/// A value that wakes waiting tasks when it changes.
 #[derive(Debug, Default)]
 pub(crate) struct Watch<T> {
     value: RefCell<T>,
@@ -31,7 +31,7 @@ impl<T> Watch<T> {
         changed
     }
 
-    /// Waits until `found` finds what it looks for.
+    /// Waits until `found` returns `Some`.
     pub(crate) async fn until<R>(&self, mut found: impl FnMut(&T) -> Option<R>) -> R {
         poll_fn(|context| match found(&self.get()) {
             Some(found) => Poll::Ready(found),

@@ -1,11 +1,10 @@
-//! What happened, for whoever has to explain a failure: the last lines, and a digest of all of them.
+//! The trace for debugging a failure: the last lines, and a digest of all lines.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hasher};
 use std::time::Duration;
 
-/// Lines that are kept.
 const LINES_KEPT: usize = 120;
 
 /// The trace of one run.

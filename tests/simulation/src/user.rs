@@ -1,4 +1,4 @@
-//! Users: each enrols a machine, asks this and that of it, and knows what it wants in the end.
+//! Users. Each enrols a machine, sends random requests, and ends with one final deployment.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -21,35 +21,35 @@ use crate::network::Host;
 use crate::sync::Watch;
 use crate::world::{CONDUCTORS, MEMBERS, World};
 
-/// How long a user waits for an answer before it asks another member.
-const ANSWER_LIMIT: Duration = Duration::from_secs(4);
+/// The timeout after which a user retries on a random member.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Share of images that turn out to be corrupt, in percent.
 const CORRUPT_PERCENT: u32 = 15;
 
-/// Share of deployments with a step of the operator's, in percent.
+/// Share of deployments with a requested step, in percent.
 const PLUGIN_STEP_PERCENT: u32 = 30;
 
-/// Which users have what they want.
+/// The clients that have finished.
 #[derive(Debug, Default)]
-pub(crate) struct Wishes {
-    fulfilled: Watch<BTreeSet<usize>>,
-    /// Whether nothing of the operator's rollouts is left.
+pub(crate) struct Clients {
+    finished: Watch<BTreeSet<usize>>,
+    /// Whether all of the operator's rollouts have ended.
     pub(crate) operator_is_done: Cell<bool>,
 }
 
-impl Wishes {
-    pub(crate) fn fulfil(&self, index: usize) {
-        self.fulfilled.update(|fulfilled| fulfilled.insert(index));
+impl Clients {
+    pub(crate) fn mark_finished(&self, index: usize) {
+        self.finished.update(|finished| finished.insert(index));
     }
 
-    pub(crate) fn fulfilled(&self) -> usize {
-        self.fulfilled.get().len()
+    pub(crate) fn finished(&self) -> usize {
+        self.finished.get().len()
     }
 }
 
 impl World {
-    /// A user's life with one machine.
+    /// Runs the user of one machine.
     pub(crate) async fn user(self: Rc<Self>, index: usize) {
         let node = self.machines[index].node;
         let create = || CommandBody::CreateNode {
@@ -59,7 +59,7 @@ impl World {
             ports: Vec::new(),
         };
         // No conductor may have registered yet.
-        while self.ask(create()).await.is_err() {
+        while self.submit(create()).await.is_err() {
             self.exec.pause(500..=2_000).await;
         }
         while self.faults.get() {
@@ -68,28 +68,28 @@ impl World {
                 self.drain_for_a_while().await;
             }
             if let Some(found) = self.read(node).await
-                && let Some(body) = self.whim(&found)
+                && let Some(body) = self.any_request(&found)
             {
-                self.ask(body).await.ok();
+                self.submit(body).await.ok();
             }
         }
-        self.insist(node).await;
-        self.wishes.fulfil(index);
+        self.deploy_final_image(node).await;
+        self.clients.mark_finished(index);
         self.note(&format!("user {index} has what it wants"));
     }
 
-    /// An operator has a conductor hand its nodes over, though it may be the last one, and changes their mind.
+    /// Drains a conductor, even the last one, and resumes it later.
     async fn drain_for_a_while(self: &Rc<Self>) {
         let conductor = self.conductors[self.exec.below(CONDUCTORS)].id.clone();
         let drain = CommandBody::DrainConductor { conductor: conductor.clone(), force: true };
-        // One that never registered is not known.
-        self.ask(drain).await.ok();
+        // Rejected if the conductor has never registered.
+        self.submit(drain).await.ok();
         self.exec.pause(500..=5_000).await;
-        self.ask(CommandBody::ResumeConductor { conductor }).await.ok();
+        self.submit(CommandBody::ResumeConductor { conductor }).await.ok();
     }
 
-    /// Sends a command until a member answers: the same one each time.
-    pub(crate) async fn ask(self: &Rc<Self>, body: CommandBody) -> Outcome {
+    /// Sends a command, and retries with the same id until a member responds.
+    pub(crate) async fn submit(self: &Rc<Self>, body: CommandBody) -> Outcome {
         let at = self.members[self.exec.below(MEMBERS)].clock.read(self.exec.now());
         let command = self.command("user", at, body);
         let entry = encode(std::slice::from_ref(&command));
@@ -99,7 +99,7 @@ impl World {
             let serve =
                 move || Rc::clone(&world).propose_at(member, Rc::clone(&entry)).boxed_local();
             let to = Host::Member(member);
-            let answer = self.call(Host::User, to, ANSWER_LIMIT, serve).await;
+            let answer = self.call(Host::User, to, RESPONSE_TIMEOUT, serve).await;
             if let Some(outcome) = answer.flatten().and_then(|mut outcomes| outcomes.pop()) {
                 self.answered(&command, &outcome);
                 return outcome;
@@ -118,11 +118,11 @@ impl World {
             let world = Rc::clone(&world);
             async move { world.latest_state(member).await }.boxed_local()
         };
-        self.call(Host::User, Host::Member(member), ANSWER_LIMIT, serve).await?
+        self.call(Host::User, Host::Member(member), RESPONSE_TIMEOUT, serve).await?
     }
 
-    /// What a user may ask of a node in that state; nothing at times.
-    fn whim(&self, node: &Node) -> Option<CommandBody> {
+    /// A random request that suits the node's state, or sometimes none.
+    fn any_request(&self, node: &Node) -> Option<CommandBody> {
         use ProvisionState as At;
         if self.exec.chance(6) {
             let reason = node.maintenance.is_none().then(|| "a look inside".to_owned());
@@ -199,7 +199,7 @@ impl World {
         }
     }
 
-    /// What a service is asked for.
+    /// Random steps for a service request.
     fn any_steps(&self) -> Vec<RequestedStep> {
         let steps = ["flash_nic", "reboot", "power_off", "hold"];
         vec![requested(steps[self.exec.below(4)], 50), requested("reboot", 40)]
@@ -218,8 +218,8 @@ impl World {
         Box::new(spec)
     }
 
-    /// Asks until the node holds what is wanted, or failed because what is wanted cannot be had.
-    async fn insist(self: &Rc<Self>, node: NodeId) {
+    /// Sends requests until a final deployment is active or, if its image is corrupt, has failed.
+    async fn deploy_final_image(self: &Rc<Self>, node: NodeId) {
         use ProvisionState as At;
         let image = self.any_image();
         let spec = || Box::new(deployment(image));
@@ -268,7 +268,7 @@ impl World {
                 None => None,
             };
             if let Some(body) = body {
-                let accepted = self.ask(body).await.is_ok();
+                let accepted = self.submit(body).await.is_ok();
                 if deploys && accepted && found.maintenance.is_none() {
                     asked = self.read_until_some(node).await.deployment.map(|it| it.id);
                 }

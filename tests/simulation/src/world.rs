@@ -1,4 +1,4 @@
-//! Everything that one run consists of.
+//! The state of one run.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -18,18 +18,18 @@ use crate::network::{Host, Network};
 use crate::raft::Raft;
 use crate::sabotage::Sabotage;
 use crate::trace::Trace;
-use crate::user::Wishes;
+use crate::user::Clients;
 
-/// How large the cluster is.
+/// The size of the cluster.
 pub(crate) const MEMBERS: usize = 3;
 pub(crate) const CONDUCTORS: usize = 3;
 pub(crate) const NODES: usize = 4;
 
-/// The cluster, its surroundings, and who watches it.
+/// The cluster, its environment and the invariants.
 pub(crate) struct World {
     pub(crate) exec: Rc<Executor>,
-    /// Where messages that are under way live: they outlast their senders.
-    pub(crate) wires: Process,
+    /// A process that is never killed. It runs messages in flight, which outlive their senders.
+    pub(crate) background: Process,
     pub(crate) network: Network,
     pub(crate) raft: Raft,
     pub(crate) members: Vec<Member>,
@@ -37,10 +37,10 @@ pub(crate) struct World {
     pub(crate) machines: Vec<Machine>,
     pub(crate) image_cache: ImageCache,
     pub(crate) jetstream: JetStream,
-    pub(crate) wishes: Wishes,
+    pub(crate) clients: Clients,
     pub(crate) invariants: Invariants,
     pub(crate) trace: Trace,
-    /// Whether anything may still go wrong.
+    /// Whether faults are still being injected.
     pub(crate) faults: Cell<bool>,
     sabotage: Option<Sabotage>,
     violation: RefCell<Option<Violation>>,
@@ -51,7 +51,7 @@ impl World {
     pub(crate) fn new(seed: u64, sabotage: Option<Sabotage>) -> Rc<Self> {
         let exec = Rc::new(Executor::new(seed));
         Rc::new(Self {
-            wires: exec.process(),
+            background: exec.process(),
             network: Network::default(),
             raft: Raft::default(),
             members: (0..MEMBERS).map(|_| Member::new(&exec)).collect(),
@@ -59,7 +59,7 @@ impl World {
             machines: (0..NODES).map(|index| Machine::new(&exec, index)).collect(),
             image_cache: ImageCache::default(),
             jetstream: JetStream::default(),
-            wishes: Wishes::default(),
+            clients: Clients::default(),
             invariants: Invariants::default(),
             trace: Trace::default(),
             faults: Cell::new(true),
@@ -70,7 +70,7 @@ impl World {
         })
     }
 
-    /// The present, as the rules of leases take it. Only differences between two of these mean anything.
+    /// The virtual time as an `Instant`, for leases. Only differences are meaningful.
     pub(crate) fn instant(&self) -> Instant {
         self.origin + self.exec.now()
     }
@@ -79,8 +79,8 @@ impl World {
         self.trace.note(self.exec.now(), line);
     }
 
-    /// Notes a broken invariant; the first one ends the run.
-    pub(crate) fn judge(&self, verdict: Result<(), Violation>) {
+    /// Records a broken invariant. The first one ends the run.
+    pub(crate) fn check(&self, verdict: Result<(), Violation>) {
         if let Err(violation) = verdict {
             self.note(&format!("VIOLATION of {}: {}", violation.invariant, violation.what));
             self.violation.borrow_mut().get_or_insert(violation);
@@ -95,10 +95,10 @@ impl World {
         self.sabotage == Some(by)
     }
 
-    /// The process that runs on a host now, or the last one that did.
+    /// A host's current or most recent process.
     pub(crate) fn process_of(&self, host: Host) -> Process {
         match host {
-            Host::User => self.wires.clone(),
+            Host::User => self.background.clone(),
             Host::Member(index) => self.members[index].process(),
             Host::Conductor(index) => self.conductors[index].process(),
             Host::Machine(index) => self.machines[index].process(),

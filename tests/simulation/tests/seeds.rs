@@ -7,7 +7,7 @@ use bessemer_simulation::{Report, Sabotage, run, run_jobs, run_with};
 /// Seeds of every build; `./scripts/simulate` runs more.
 const SEEDS: u64 = 50;
 
-/// Within how many seeds a defect must be found.
+/// The number of seeds within which a defect must be found.
 const SEEDS_TO_FIND: u64 = 1_000;
 
 #[test]
@@ -34,7 +34,7 @@ fn jobs_that_allocate_singly_break_the_invariant() {
 }
 
 #[test]
-fn the_same_seed_is_the_same_run() {
+fn run_is_deterministic_for_a_seed() {
     let digests =
         |seeds: std::ops::Range<u64>| -> Vec<_> { seeds.map(|seed| run(seed).digest).collect() };
     assert_eq!(digests(0..3), digests(0..3));

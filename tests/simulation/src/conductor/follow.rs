@@ -1,4 +1,4 @@
-//! Following the cluster: the state once, then every event, folded into a copy.
+//! Maintains the conductor's replica: fetches the state once, then folds every event into it.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,11 +12,11 @@ use super::{Conductor, RETRY_PAUSE};
 use crate::executor::Process;
 use crate::network::Host;
 
-/// A member that is silent for so long is left.
+/// The conductor switches to another member after this long without a message.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
-/// A member says something at least this often.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
+/// The longest interval between two messages from a member.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Conductor {
     pub(super) async fn follow(self: Rc<Self>) {
@@ -25,12 +25,12 @@ impl Conductor {
             if let Some(process) = self.subscribe(member).await {
                 self.follow_one(member, &process).await;
             }
-            self.move_on();
+            self.switch_member();
             self.world.exec.sleep(RETRY_PAUSE).await;
         }
     }
 
-    /// Opens the stream of a member; the first one begins with the whole state.
+    /// Opens a member's stream. The first subscription starts with the whole state.
     async fn subscribe(self: &Rc<Self>, member: usize) -> Option<Process> {
         let world = Rc::clone(&self.world);
         let serve = move || {
@@ -43,39 +43,39 @@ impl Conductor {
             let sent = serde_json::to_vec(&state).expect("a state is plain data");
             let copy: State = serde_json::from_slice(&sent).expect("what was sent can be read");
             self.replica.set(copy);
-            self.tell(vec![Touched::Every], Notice::Everything);
+            self.notify(vec![Touched::Every], Notice::Everything);
         }
         Some(self.world.process_of(to))
     }
 
-    /// Takes what a member has applied, until the stream breaks.
+    /// Folds the events that a member applies, until the stream breaks.
     async fn follow_one(&self, member: usize, process: &Process) {
         let exec = &self.world.exec;
-        let mut heard = exec.now();
+        let mut received_at = exec.now();
         loop {
             let known = usize::try_from(self.replica.get().tip().revision.0).unwrap_or(usize::MAX);
             let source = &self.world.members[member];
             let grown =
                 source.applied.until(|_| (source.history.borrow().len() > known).then_some(()));
-            exec.timeout(SIGN_OF_LIFE, grown).await;
-            exec.sleep(self.world.travel_time()).await;
+            exec.timeout(KEEPALIVE_INTERVAL, grown).await;
+            exec.sleep(self.world.latency()).await;
             let is_open = source.process().is(process) && source.process().is_alive();
             let is_cut = self.world.network.is_cut(self.host(), Host::Member(member));
-            let speaks = is_open && !is_cut && self.world.follows_leader(member);
-            if speaks {
-                heard = exec.now();
+            let is_streaming = is_open && !is_cut && self.world.follows_leader(member);
+            if is_streaming {
+                received_at = exec.now();
                 let events: Vec<_> = source.history.borrow().iter().skip(known).cloned().collect();
                 if !self.fold(&events) {
                     self.note("what it follows is not whole");
                     return;
                 }
-            } else if !is_open || exec.now() - heard >= SILENCE_MAX {
+            } else if !is_open || exec.now() - received_at >= SILENCE_MAX {
                 return;
             }
         }
     }
 
-    /// Folds what follows the copy; false when something is missing or altered.
+    /// Folds events into the replica. Returns false if one is missing or altered.
     fn fold(&self, events: &[Rc<SealedEvent>]) -> bool {
         if events.is_empty() {
             return true;
@@ -93,9 +93,9 @@ impl Conductor {
         let changed: Vec<_> = events.iter().map(|event| touched(&event.record.subject)).collect();
         let ring_moved = changed.contains(&Touched::Every);
         let committed = events.iter().map(|event| (**event).clone()).collect();
-        self.tell(changed, Notice::Committed(committed));
+        self.notify(changed, Notice::Committed(committed));
         if ring_moved {
-            self.tell(Vec::new(), Notice::Moved(Box::new(before)));
+            self.notify(Vec::new(), Notice::Moved(Box::new(before)));
         }
         true
     }

@@ -1,4 +1,4 @@
-//! Finding out whether deployed machines are well, by the core's `due_checks`.
+//! Runs the health checks of deployed machines that the core's `due_checks` lists.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,25 +10,25 @@ use bessemer_domain::queries::rollout::due_checks;
 
 use super::Conductor;
 
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Conductor {
     pub(super) async fn check_health(self: Rc<Self>) {
         loop {
-            self.world.exec.sleep(ASK_EVERY).await;
+            self.world.exec.sleep(CHECK_INTERVAL).await;
             let due: Vec<_> = due_checks(&self.replica.get(), &self.id).collect();
             for DueCheck { rollout, node, kind, until } in due {
-                // Who calls back is the operator.
-                let is_asked = kind != HealthCheckKind::CallBack {};
-                let is_well = is_asked && self.machine(node).booted.get().is_some();
-                if !is_well && self.now() < until {
+                // The operator reports the result of a call-back check.
+                let is_probed = kind != HealthCheckKind::CallBack {};
+                let is_healthy = is_probed && self.machine(node).booted.get().is_some();
+                if !is_healthy && self.now() < until {
                     continue;
                 }
-                let failure = (!is_well).then(|| "does not answer".to_owned());
+                let failure = (!is_healthy).then(|| "does not answer".to_owned());
                 let (conductor, incarnation) = (self.id.clone(), self.incarnation);
                 let body =
                     CommandBody::ReportHealth { rollout, node, conductor, incarnation, failure };
-                // The ring may have moved meanwhile: another one asks.
+                // If the ring has changed meanwhile, the new owner runs the check.
                 self.propose(body).await.ok();
             }
         }

@@ -1,4 +1,4 @@
-//! Registered, heard of, and sure of it, or at rest.
+//! Registration, heartbeats and the lease. A conductor without a lease stops its work.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,11 +15,9 @@ use crate::network::Host;
 use crate::sabotage::Sabotage;
 use crate::world::MEMBERS;
 
-/// How often it is heard.
 const HEARTBEAT: Duration = Duration::from_millis(300);
 
-/// How long a member may take to answer.
-const ANSWER_LIMIT: Duration = Duration::from_millis(900);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(900);
 
 impl Conductor {
     pub(super) async fn keep_lease(self: Rc<Self>) {
@@ -51,9 +49,9 @@ impl Conductor {
             || self.world.is_sabotaged(Sabotage::ConductorIgnoresLease)
     }
 
-    /// Returns when this conductor may give an order under the claim with `epoch`: waits for the lease, and for ever when
-    /// the claim is another's by now.
-    pub(super) async fn entitled(&self, node: NodeId, epoch: u64) {
+    /// The fence check before an order under the claim with `epoch`. Waits for the lease, and stays
+    /// pending if the claim is lost.
+    pub(super) async fn check_fence(&self, node: NodeId, epoch: u64) {
         self.lease.until(|lease| self.is_held(lease).then_some(())).await;
         let is_own =
             self.replica.get().node(node).and_then(|node| node.claim.as_ref()).is_some_and(
@@ -64,17 +62,17 @@ impl Conductor {
         }
     }
 
-    /// Tells every member that it lives; the lease that the leader granted.
+    /// Sends a heartbeat to every member. Returns the lease that the leader granted.
     async fn heartbeat(self: &Rc<Self>) -> Option<Duration> {
-        let ask = |member| {
+        let send = |member| {
             let (world, id, incarnation) =
                 (Rc::clone(&self.world), self.id.clone(), self.incarnation);
             let serve = move || {
                 Rc::clone(&world).heartbeat_at(member, id.clone(), incarnation).boxed_local()
             };
-            self.world.call(self.host(), Host::Member(member), ANSWER_LIMIT, serve)
+            self.world.call(self.host(), Host::Member(member), RESPONSE_TIMEOUT, serve)
         };
-        join_all((0..MEMBERS).map(ask)).await.into_iter().flatten().flatten().min()
+        join_all((0..MEMBERS).map(send)).await.into_iter().flatten().flatten().min()
     }
 
     async fn register(self: &Rc<Self>) {

@@ -1,4 +1,4 @@
-//! A conductor: the rules of the core, with the simulation's network and machines around them.
+//! A model of the conductor: the core's rules on the simulated network and machines.
 
 mod follow;
 mod health;
@@ -34,17 +34,17 @@ pub(crate) use sessions::{Hello, ToAgent, ToConductor};
 /// Pause before the next member is tried.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long a member may take to answer a proposal.
-const ANSWER_LIMIT: Duration = Duration::from_secs(6);
+/// The timeout of a proposal.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// A conductor, through all its lives.
+/// The part of a conductor that survives restarts.
 #[derive(Debug)]
 pub(crate) struct ConductorHost {
     pub(crate) id: ConductorId,
     process: RefCell<Process>,
     pub(crate) clock: WallClock,
-    /// The life it is in.
-    life: RefCell<Option<Rc<Conductor>>>,
+    /// The running incarnation.
+    current: RefCell<Option<Rc<Conductor>>>,
 }
 
 impl ConductorHost {
@@ -53,7 +53,7 @@ impl ConductorHost {
             id: ConductorId::try_new(&format!("c{index}")).expect("it is a name"),
             process: RefCell::new(exec.process()),
             clock: WallClock::default(),
-            life: RefCell::default(),
+            current: RefCell::default(),
         }
     }
 
@@ -61,19 +61,18 @@ impl ConductorHost {
         self.process.borrow().clone()
     }
 
-    pub(crate) fn life(&self) -> Option<Rc<Conductor>> {
-        self.life.borrow().clone().filter(|_| self.process().is_alive())
+    pub(crate) fn current(&self) -> Option<Rc<Conductor>> {
+        self.current.borrow().clone().filter(|_| self.process().is_alive())
     }
 }
 
-/// One life of a conductor.
+/// One incarnation of a conductor.
 pub(crate) struct Conductor {
     world: Rc<World>,
     index: usize,
     id: ConductorId,
     incarnation: Incarnation,
     process: Process,
-    /// Its copy of the state.
     replica: Watch<State>,
     lease: Watch<OwnLease>,
     changes: Queue<work::Change>,
@@ -94,7 +93,7 @@ impl World {
     pub(crate) fn crash_conductor(&self, index: usize) {
         self.note(&format!("conductor c{index} crashes"));
         self.exec.kill(&self.conductors[index].process());
-        *self.conductors[index].life.borrow_mut() = None;
+        *self.conductors[index].current.borrow_mut() = None;
     }
 
     pub(crate) fn start_conductor(self: &Rc<Self>, index: usize) {
@@ -116,7 +115,7 @@ impl World {
             sessions: sessions::Sessions::default(),
             member: Cell::new(self.exec.below(MEMBERS)),
         });
-        *host.life.borrow_mut() = Some(Rc::clone(&conductor));
+        *host.current.borrow_mut() = Some(Rc::clone(&conductor));
         self.exec.spawn(&process, Rc::clone(&conductor).send_commands());
         self.exec.spawn(&process, Rc::clone(&conductor).follow());
         self.exec.spawn(&process, Rc::clone(&conductor).keep_lease());
@@ -143,12 +142,12 @@ impl Conductor {
         self.world.machine_of(node)
     }
 
-    fn move_on(&self) {
+    fn switch_member(&self) {
         self.member.set((self.member.get() + 1) % MEMBERS);
     }
 
-    /// Sends commands until a member answers, in the order in which they came: what gathers while some are under way
-    /// goes together. The same ids are repeated, so each happens once.
+    /// Sends commands in order, and retries until a member responds. Commands that queue up during
+    /// a request form the next batch. Retries reuse the command ids, so they are idempotent.
     async fn send_commands(self: Rc<Self>) {
         loop {
             let mut batch = vec![self.commands.pop().await];
@@ -156,24 +155,24 @@ impl Conductor {
             let (commands, waiting): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
             let entry = encode(&commands);
             let outcomes = loop {
-                if let Some(outcomes) = self.ask_to_append(&entry).await {
+                if let Some(outcomes) = self.try_append(&entry).await {
                     break outcomes;
                 }
-                self.move_on();
+                self.switch_member();
                 self.world.exec.sleep(RETRY_PAUSE).await;
             };
             for ((command, waiting), outcome) in commands.iter().zip(waiting).zip(outcomes) {
                 self.world.answered(command, &outcome);
-                // Whoever asked may have been stopped meanwhile.
+                // The caller may have been cancelled.
                 waiting.send(outcome).ok();
             }
         }
     }
 
-    async fn ask_to_append(&self, entry: &Entry) -> Option<Vec<Outcome>> {
+    async fn try_append(&self, entry: &Entry) -> Option<Vec<Outcome>> {
         let (world, entry, member) = (Rc::clone(&self.world), Rc::clone(entry), self.member.get());
         let serve = move || Rc::clone(&world).propose_at(member, Rc::clone(&entry)).boxed_local();
-        self.world.call(self.host(), Host::Member(member), ANSWER_LIMIT, serve).await.flatten()
+        self.world.call(self.host(), Host::Member(member), RESPONSE_TIMEOUT, serve).await.flatten()
     }
 
     async fn send(&self, body: CommandBody) -> Result<Accepted, Rejection> {
@@ -193,7 +192,7 @@ impl Conductor {
         Ok(())
     }
 
-    fn tell(&self, changes: Vec<Touched>, notice: Notice) {
+    fn notify(&self, changes: Vec<Touched>, notice: Notice) {
         let is_missed =
             self.world.is_sabotaged(Sabotage::ConductorMissesChanges) && self.world.exec.chance(30);
         if !is_missed {

@@ -1,4 +1,4 @@
-//! Publishing committed events, by the core's `outbox`.
+//! Publishes committed events with the core's `outbox`.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -11,7 +11,7 @@ use futures::future::{Either, join_all};
 
 use super::{Conductor, RETRY_PAUSE};
 use crate::executor::race;
-use crate::jetstream::{Opened, Unpublished};
+use crate::jetstream::{Opened, PublishError};
 use crate::network::Host;
 use crate::sabotage::Sabotage;
 
@@ -31,14 +31,14 @@ impl Conductor {
         let (mut audit_at, mut not_before) = (exec.now(), exec.now());
         loop {
             while let Some(notice) = self.notices.try_pop() {
-                self.take_note(&mut backlog, notice);
+                self.add_notice(&mut backlog, notice);
             }
             if exec.now() >= audit_at {
                 audit_at = exec.now() + AUDIT_EVERY;
                 std::mem::take(&mut set_aside).into_iter().for_each(|it| backlog.retry(it));
                 if self.is_lost(opened.as_ref()).await {
                     opened = None;
-                    self.take_note(&mut backlog, Notice::Everything);
+                    self.add_notice(&mut backlog, Notice::Everything);
                 }
             }
             if !backlog.is_empty() && exec.now() >= not_before {
@@ -53,12 +53,12 @@ impl Conductor {
             }
             let wake = if backlog.is_empty() { audit_at } else { audit_at.min(not_before) };
             if let Either::Left(notice) = race(self.notices.pop(), exec.sleep_until(wake)).await {
-                self.take_note(&mut backlog, notice);
+                self.add_notice(&mut backlog, notice);
             }
         }
     }
 
-    fn take_note(&self, backlog: &mut Backlog, notice: Notice) {
+    fn add_notice(&self, backlog: &mut Backlog, notice: Notice) {
         backlog.note(&self.replica.get(), &self.id, notice);
     }
 
@@ -70,35 +70,35 @@ impl Conductor {
         }
     }
 
-    /// Publishes what some subjects are behind by. Those of which something could not be published.
+    /// Publishes the pending events of a batch of subjects. Returns the subjects that failed.
     async fn publish_some(
         self: &Rc<Self>,
         opened: &mut Option<Opened>,
         backlog: &mut Backlog,
-    ) -> Result<Vec<Subject>, Unpublished> {
+    ) -> Result<Vec<Subject>, PublishError> {
         if opened.is_none() {
             *opened = Some(self.world.open_stream().await?);
-            // Whatever is found there may be older, emptied or new.
-            self.take_note(backlog, Notice::Everything);
+            // The stream may be outdated, purged or recreated.
+            self.add_notice(backlog, Notice::Everything);
         }
         let taken = backlog.take(SUBJECTS_AT_ONCE);
-        let bring_up = |(subject, at_hand): (Subject, Vec<SealedEvent>)| async move {
-            let error = self.bring_up(&subject, at_hand).await.err()?;
+        let publish_subject = |(subject, buffered): (Subject, Vec<SealedEvent>)| async move {
+            let error = self.publish_subject(&subject, buffered).await.err()?;
             self.note(&format!("events of {subject} not published: {error:?}"));
             Some(subject)
         };
-        let failed = join_all(taken.into_iter().map(bring_up)).await;
+        let failed = join_all(taken.into_iter().map(publish_subject)).await;
         Ok(failed.into_iter().flatten().collect())
     }
 
-    /// Brings one subject up to its newest event.
-    async fn bring_up(
+    /// Publishes a subject's events up to its newest one.
+    async fn publish_subject(
         self: &Rc<Self>,
         subject: &Subject,
-        at_hand: Vec<SealedEvent>,
-    ) -> Result<(), Unpublished> {
+        buffered: Vec<SealedEvent>,
+    ) -> Result<(), PublishError> {
         let mut cursor = self.world.stream_cursor(subject).await?;
-        let mut events: Vec<_> = at_hand.into_iter().map(Rc::new).collect();
+        let mut events: Vec<_> = buffered.into_iter().map(Rc::new).collect();
         loop {
             let version = self.replica.get().version_of(subject);
             match outbox::next(&mut events, |event| event.record.sequence, cursor, version) {
@@ -106,7 +106,7 @@ impl Conductor {
                 Next::Fetch => {
                     events = self.events_of(subject, cursor.event_sequence).await;
                     if events.is_empty() {
-                        return Err(Unpublished::LedgerBehind);
+                        return Err(PublishError::LedgerBehind);
                     }
                 }
                 Next::Publish => {
@@ -134,7 +134,7 @@ impl Conductor {
             if let Some(page) = self.world.call(self.host(), to, RETRY_AFTER, serve).await {
                 return page;
             }
-            self.move_on();
+            self.switch_member();
             self.world.exec.sleep(RETRY_PAUSE).await;
         }
     }

@@ -18,24 +18,22 @@ use crate::sync::Watch;
 /// Three heartbeats missed: the connection is dead.
 const SILENCE_MAX: Duration = Duration::from_secs(6);
 
-/// How long a new session waits for the claim that lets it begin.
+/// How long a new session waits for the conductor to hold the node's claim.
 const CLAIM_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// What an agent opens a session with.
+/// The first message of a session.
 #[derive(Debug, Clone)]
 pub(crate) struct Hello {
     pub(crate) node: NodeId,
     pub(crate) token: String,
 }
 
-/// What an agent says.
 #[derive(Debug, Clone)]
 pub(crate) enum ToConductor {
     Heartbeat,
     Update { task_id: String, report: Report },
 }
 
-/// What a conductor says.
 #[derive(Debug, Clone)]
 pub(crate) enum ToAgent {
     Welcome { epoch: u64 },
@@ -49,7 +47,7 @@ type Wire = Connection<ToAgent, ToConductor>;
 pub(super) struct Session {
     number: u64,
     wire: Wire,
-    /// The last word of the agent; none before the first.
+    /// The task id and report of the agent's latest update.
     pub(super) update: Watch<Option<(String, Report)>>,
     pub(super) is_over: Watch<bool>,
 }
@@ -60,7 +58,7 @@ impl Session {
     }
 }
 
-/// The sessions of one life of a conductor.
+/// The sessions of one incarnation of a conductor.
 #[derive(Default)]
 pub(super) struct Sessions {
     by_node: Watch<BTreeMap<NodeId, Rc<Session>>>,
@@ -92,7 +90,7 @@ impl Sessions {
 }
 
 impl Conductor {
-    /// Carries one session, if the agent is admitted.
+    /// Serves one session, if the agent is admitted.
     pub(crate) async fn serve(self: Rc<Self>, hello: Hello, wire: Wire) {
         let node = hello.node;
         let admitted = self.replica.until(|state| {
@@ -112,13 +110,13 @@ impl Conductor {
             update: Watch::new(None),
             is_over: Watch::new(false),
         });
-        // A machine has one agent: the one that came last.
+        // A machine has one agent, so a new session replaces the old one.
         let replaced =
             self.sessions.by_node.update(|sessions| sessions.insert(node, Rc::clone(&session)));
         if let Some(replaced) = replaced {
             replaced.is_over.set(true);
         }
-        self.carry(&session).await;
+        self.run_session(&session).await;
         session.is_over.set(true);
         self.sessions.by_node.update(|sessions| {
             if sessions.get(&node).is_some_and(|now| now.number == session.number) {
@@ -127,7 +125,7 @@ impl Conductor {
         });
     }
 
-    async fn carry(&self, session: &Session) {
+    async fn run_session(&self, session: &Session) {
         loop {
             let message = self.world.exec.timeout(SILENCE_MAX, session.wire.receive());
             let ended = session.is_over.until(|over| over.then_some(()));

@@ -1,4 +1,5 @@
-//! Doing the steps of plans, in the order of the service: each looks first, acts if need be, and says what is so.
+//! Runs the steps of plans as the real conductor does: each step reads the current state, acts if
+//! necessary, and reports the result.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,14 +25,14 @@ use bessemer_domain::model::node::StepKind;
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(super) const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// How long an agent that a predecessor may have booted has to come back.
-const RETURN_LIMIT: Duration = Duration::from_secs(15);
+/// The timeout for an agent to reconnect, if a previous conductor may have booted it.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Patience with agents, shorter than by default: machines boot fast here.
+/// The agent timeouts are shorter than the defaults, because simulated machines boot quickly.
 const BOOT_LIMIT: Duration = Duration::from_secs(60);
 const SILENCE_LIMIT: Duration = Duration::from_secs(20);
 
-/// A step to be done under a claim.
+/// A step to run under a claim.
 #[derive(Debug, Clone)]
 pub(super) struct Job {
     pub(super) node: NodeId,
@@ -93,7 +94,7 @@ impl Conductor {
             | StepKind::PrepareRescue
             | StepKind::PrepareService => {
                 if resume {
-                    self.connected(job, RETURN_LIMIT).await?;
+                    self.connected(job, RECONNECT_TIMEOUT).await?;
                 } else {
                     self.booted(job).await?;
                 }
@@ -104,7 +105,7 @@ impl Conductor {
                 self.agent_task(job, resume, Task::Write(image)).await?;
                 Ok(StepResult::Written(written(image)))
             }
-            // How a person is let in is nothing to the disk here.
+            // The disk model has no config drive or rescue login.
             StepKind::WriteConfigdrive | StepKind::Rescue => {
                 self.agent_task(job, resume, Task::Sync).await.map(|()| StepResult::Done)
             }
@@ -120,7 +121,7 @@ impl Conductor {
                 self.agent_task(job, resume, Task::Erase).await?;
                 Ok(StepResult::ErasedDevices(Vec::new()))
             }
-            // What a playbook does is nothing to the disk here, nor are RAID and firmware.
+            // The effects of these steps, such as playbooks, RAID and firmware, are not modelled.
             StepKind::RunPlaybook
             | StepKind::Firmware(_)
             | StepKind::DeleteRaid
@@ -169,7 +170,7 @@ impl Conductor {
         }
     }
 
-    /// Switches the machine on: into an agent while one is to run.
+    /// Powers the machine on, and waits for an agent if the plan expects one.
     async fn power_on(self: &Rc<Self>, job: &Job) -> Result<StepResult, Failure> {
         let expects_agent =
             self.replica.get().node(job.node).is_some_and(|node| node.expects_agent());
@@ -179,18 +180,18 @@ impl Conductor {
         if self.order(job, Order::ReadPower).await == PowerState::On {
             self.connected(job, SILENCE_LIMIT).await?;
         } else {
-            // Off as it is, its agent cannot return by itself.
+            // The machine is off, so its agent cannot reconnect.
             self.booted(job).await?;
         }
         Ok(StepResult::Power(PowerState::On))
     }
 
-    /// Has the BMC do something, again and again until it does.
+    /// Sends an order to the BMC, and retries with backoff until it succeeds.
     async fn order(self: &Rc<Self>, job: &Job, order: Order) -> PowerState {
         let mut pause = RETRY_PAUSE;
         loop {
             if order != Order::ReadPower {
-                self.entitled(job.node, job.epoch).await;
+                self.check_fence(job.node, job.epoch).await;
             }
             if let Ok(state) = self.world.bmc(self.machine(job.node), job.epoch, order).await {
                 return state;
@@ -202,7 +203,7 @@ impl Conductor {
 
     async fn power_off(self: &Rc<Self>, job: &Job) -> StepResult {
         let state = self.order(job, Order::Power(PowerState::Off)).await;
-        // Not before: an agent that still runs would open another one.
+        // Only after the power-off: a running agent would open another session.
         self.sessions.end(job.node);
         StepResult::Power(state)
     }
@@ -235,19 +236,19 @@ impl Conductor {
             .ok_or_else(|| Failure::new("DEPLOYMENT_MISSING", "the node holds none"))
     }
 
-    /// The node's session. A machine whose agent does not show up in time is booted into a new one.
+    /// Returns the node's session. Boots a new agent if none connects in time.
     async fn connected(
         self: &Rc<Self>,
         job: &Job,
-        patience: Duration,
+        connect_timeout: Duration,
     ) -> Result<Rc<Session>, Failure> {
-        match self.world.exec.timeout(patience, self.sessions.connected(job.node)).await {
+        match self.world.exec.timeout(connect_timeout, self.sessions.connected(job.node)).await {
             Some(session) => Ok(session),
             None => self.booted(job).await,
         }
     }
 
-    /// The session of a new agent, into which the machine is booted again and again.
+    /// Boots a new agent, retries until one connects, and returns its session.
     async fn booted(self: &Rc<Self>, job: &Job) -> Result<Rc<Session>, Failure> {
         loop {
             self.boot(job).await?;
@@ -258,11 +259,12 @@ impl Conductor {
         }
     }
 
-    /// Starts the machine afresh from the ramdisk.
+    /// Power-cycles the machine into the ramdisk.
     async fn boot(self: &Rc<Self>, job: &Job) -> Result<(), Failure> {
         self.note("boots an agent");
         self.order(job, Order::Power(PowerState::Off)).await;
-        // Not before: an agent that still runs would look up its node again, and bind the token that is the new one's.
+        // Only after the power-off: a running agent would repeat its lookup, and bind its token in
+        // place of the new agent's.
         let reset = CommandBody::ResetAgent { node: job.node, epoch: job.epoch };
         self.propose(reset).await.map_err(|it| Failure::new("CLAIM_LOST", &it.to_string()))?;
         self.sessions.end(job.node);
@@ -271,7 +273,7 @@ impl Conductor {
         Ok(())
     }
 
-    /// Has the agent do a task to its end, whatever becomes of sessions meanwhile.
+    /// Runs a task on the agent to completion, across lost sessions.
     async fn agent_task(
         self: &Rc<Self>,
         job: &Job,
@@ -281,7 +283,7 @@ impl Conductor {
         let task_id = task_id(job.plan, job.index);
         loop {
             let session = self.connected(job, SILENCE_LIMIT).await?;
-            self.entitled(job.node, job.epoch).await;
+            self.check_fence(job.node, job.epoch).await;
             session.start(Start { task_id: task_id.clone(), epoch: job.epoch, resume, task });
             let end = session.update.until(|update| match update {
                 Some((of, Report::Succeeded)) if *of == task_id => Some(Ok(())),
@@ -294,12 +296,12 @@ impl Conductor {
             if let Either::Left(end) = race(end, over).await {
                 return end;
             }
-            // Whoever answers next may find work half done.
+            // The next session's agent may find the task partly done.
             resume = true;
         }
     }
 
-    /// Has the disks flushed before the power goes. Once the machine is off there is nothing left to flush.
+    /// Flushes the disks before a power-off. A machine that is already off needs no flush.
     async fn sync(self: &Rc<Self>, job: &Job, resume: bool) -> Result<(), Failure> {
         if resume && self.order(job, Order::ReadPower).await == PowerState::Off {
             return Ok(());

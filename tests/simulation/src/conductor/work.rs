@@ -1,4 +1,4 @@
-//! Keeping the work in progress that the state asks for, by the core's `Workload`.
+//! Starts and stops work to match the state, with the core's `Workload`.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -16,16 +16,16 @@ use super::Conductor;
 use super::steps::{Job, RETRY_PAUSE, RETRY_PAUSE_MAX};
 use crate::machine::Order;
 
-/// Pause before work that ended without changing the state is begun again.
-const AGAIN_AFTER: Duration = Duration::from_millis(500);
+/// The delay before retrying work that ended without changing the state.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-/// How long an order to a BMC may take to be carried out after whoever sent it was stopped.
+/// How long a BMC order can still take effect after its sender was cancelled.
 const ORDER_LIMIT: Duration = Duration::from_millis(200);
 
-/// Few, so that some nodes have to wait in line.
-const AT_ONCE: ConcurrencyLimits = ConcurrencyLimits { deploys: 2, cleans: 1 };
+/// Low limits, so that some nodes have to queue.
+const CONCURRENCY: ConcurrencyLimits = ConcurrencyLimits { deploys: 2, cleans: 1 };
 
-/// Why nodes have to be looked at again.
+/// A reason to reconcile nodes.
 #[derive(Debug)]
 pub(super) enum Change {
     Touched(Vec<Touched>),
@@ -35,7 +35,7 @@ pub(super) enum Change {
 
 impl Conductor {
     pub(super) async fn work(self: Rc<Self>) {
-        let mut workload = Workload::new(self.id.clone(), self.incarnation, AT_ONCE);
+        let mut workload = Workload::new(self.id.clone(), self.incarnation, CONCURRENCY);
         let mut tasks = BTreeMap::new();
         loop {
             let touched = match self.changes.pop().await {
@@ -52,7 +52,7 @@ impl Conductor {
                 self.note(if is_held { "holds its lease" } else { "is not sure of its lease" });
             }
             if lease_changed && !is_held {
-                // Their agents look for whoever drives the nodes now.
+                // The agents then look up their nodes' current conductors.
                 self.sessions.end_all();
             }
             let nodes = if lease_changed || touched.contains(&Touched::Every) {
@@ -61,7 +61,7 @@ impl Conductor {
                 touched.iter().filter_map(node_of).collect()
             };
             for node in nodes {
-                self.look_at(&mut workload, &mut tasks, node);
+                self.reconcile(&mut workload, &mut tasks, node);
             }
         }
     }
@@ -72,7 +72,7 @@ impl Conductor {
         state.nodes().map(|node| node.id).chain(gone).collect()
     }
 
-    fn look_at(
+    fn reconcile(
         self: &Rc<Self>,
         workload: &mut Workload,
         tasks: &mut BTreeMap<RunId, u64>,
@@ -80,12 +80,12 @@ impl Conductor {
     ) {
         let mut next = Some(node);
         while let Some(node) = next {
-            next = self.look_at_one(workload, tasks, node);
+            next = self.reconcile_one(workload, tasks, node);
         }
     }
 
-    /// The node whose turn has come by that.
-    fn look_at_one(
+    /// Reconciles one node. Returns the queued node that gets a slot as a result.
+    fn reconcile_one(
         self: &Rc<Self>,
         workload: &mut Workload,
         tasks: &mut BTreeMap<RunId, u64>,
@@ -128,7 +128,7 @@ impl Conductor {
                 let body = CommandBody::ReportPower { node, epoch, requested_at, result };
                 if let Err(rejection) = self.propose(body).await {
                     self.note(&format!("power report not taken: {rejection}"));
-                    self.world.exec.sleep(AGAIN_AFTER).await;
+                    self.world.exec.sleep(RETRY_AFTER).await;
                 }
             }
         }
@@ -142,16 +142,16 @@ impl Conductor {
         };
         if let Err(rejection) = self.propose(body).await {
             self.note(&format!("node not claimed: {rejection}"));
-            self.world.exec.sleep(AGAIN_AFTER).await;
+            self.world.exec.sleep(RETRY_AFTER).await;
         }
     }
 
-    /// Lets go of a node, once no order to its BMC is under way.
+    /// Releases a node's claim once no BMC order can be in flight.
     async fn release(self: &Rc<Self>, node: NodeId, epoch: u64) {
         self.world.exec.sleep(ORDER_LIMIT).await;
         if let Err(rejection) = self.propose(CommandBody::ReleaseNode { node, epoch }).await {
             self.note(&format!("node not released: {rejection}"));
-            self.world.exec.sleep(AGAIN_AFTER).await;
+            self.world.exec.sleep(RETRY_AFTER).await;
         }
     }
 
@@ -169,12 +169,12 @@ impl Conductor {
                 .node(node)
                 .is_some_and(|node| node.provision.state != ProvisionState::Active);
         let mut pause = RETRY_PAUSE;
-        let mut trouble = "no conductor could see to it in time".to_owned();
+        let mut last_error = "no conductor could see to it in time".to_owned();
         let mut is_due = is_left_running || self.now() < until;
         while is_due {
             match self.change_power(node, epoch, target).await {
                 Ok(()) => return Ok(target.state()),
-                Err(error) => trouble = error,
+                Err(error) => last_error = error,
             }
             if target == PowerTarget::Nmi {
                 break;
@@ -183,7 +183,7 @@ impl Conductor {
             pause = (pause * 2).min(RETRY_PAUSE_MAX);
             is_due = self.now() < until;
         }
-        Err(trouble)
+        Err(last_error)
     }
 
     async fn change_power(
@@ -195,12 +195,12 @@ impl Conductor {
         let goes_off = !matches!(target, PowerTarget::On | PowerTarget::Nmi);
         let comes_on = target.state() == PowerState::On && target != PowerTarget::Nmi;
         if goes_off {
-            self.entitled(node, epoch).await;
+            self.check_fence(node, epoch).await;
             self.world.bmc(self.machine(node), epoch, Order::Power(PowerState::Off)).await?;
             self.sessions.end(node);
         }
         if comes_on {
-            self.entitled(node, epoch).await;
+            self.check_fence(node, epoch).await;
             self.world.bmc(self.machine(node), epoch, Order::Power(PowerState::On)).await?;
         }
         Ok(())

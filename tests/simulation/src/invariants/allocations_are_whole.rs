@@ -24,7 +24,7 @@ pub(crate) struct AllocationsAreWhole {
 }
 
 impl AllocationsAreWhole {
-    /// Judges a command that has caused events.
+    /// Checks a command that has caused events.
     pub(crate) fn applied(&mut self, command: &Command, events: &[SealedEvent]) -> Verdict {
         if events.is_empty() {
             return Ok(());

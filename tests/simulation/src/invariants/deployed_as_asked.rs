@@ -1,6 +1,7 @@
-//! A node that is `active` in the end runs the image that was asked for last, whole, started from its disk.
+//! A node that is `active` at the end of a run has the complete image that was requested last, and
+//! has booted it from its disk.
 //!
-//! Why: it is what the whole system is for. A ledger that says `active` is worth nothing if the machine disagrees.
+//! Users rely on `active` to describe the machine, not only the ledger.
 
 use bessemer_domain::State;
 use bessemer_domain::model::node::ProvisionState;
@@ -11,12 +12,11 @@ use crate::machine::Machine;
 
 const NAME: &str = "deployed_as_asked";
 
-/// Judges machines against the ledger.
 #[derive(Debug, Default)]
 pub(crate) struct DeployedAsAsked;
 
 impl DeployedAsAsked {
-    pub(crate) fn judge(&self, state: &State, machine: &Machine) -> Verdict {
+    pub(crate) fn check(&self, state: &State, machine: &Machine) -> Verdict {
         let Some(node) = state.node(machine.node) else { return Ok(()) };
         if node.provision.state != ProvisionState::Active {
             return Ok(());

@@ -1,7 +1,6 @@
-//! A step fails only because of what the simulation broke for good, or because its whole limit has passed.
+//! A step fails only because of a permanent fault, or after its full timeout.
 //!
-//! Why: a deployment survives the death of anything; one that fails because a process died, a message was late or a
-//! clock jumped is what this project exists to end.
+//! A deployment must survive crashed processes, delayed messages and clock jumps.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,11 +9,11 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::{Event, SealedEvent, Subject};
 
 use super::{Verdict, Violation};
-use crate::clock::CLOCK_OFF_MAX;
+use crate::clock::CLOCK_SKEW_MAX;
 
 const NAME: &str = "failures_have_a_cause";
 
-/// When the step in progress of each node was begun first, by nobody's clock, and how long it may take.
+/// For each node's current step: its index, the virtual time of its first start, and its timeout.
 #[derive(Debug, Default)]
 pub(crate) struct FailuresHaveACause {
     begun: BTreeMap<NodeId, (usize, Duration, Duration)>,
@@ -32,7 +31,7 @@ impl FailuresHaveACause {
             Event::StepFailed { index, reason, step, .. } if reason == "TIMED_OUT" => {
                 let known = self.begun.get(&node).filter(|(begun, ..)| begun == index);
                 let is_early = known.is_none_or(|(_, since, limit)| {
-                    now.saturating_sub(*since) + CLOCK_OFF_MAX * 2 < *limit
+                    now.saturating_sub(*since) + CLOCK_SKEW_MAX * 2 < *limit
                 });
                 if is_early {
                     let what =

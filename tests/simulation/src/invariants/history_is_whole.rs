@@ -1,6 +1,7 @@
-//! Every member's history is gapless, each subject's too, its hash chain holds, and folding it gives the member's state.
+//! Each member's history has no gaps, overall or for any subject. Its hash chain is valid, and
+//! folding it gives the member's state.
 //!
-//! Why: history is what proves what was done to a machine; one that can lack an event proves nothing.
+//! The history is the audit trail of each machine, so it must be complete.
 
 use std::rc::Rc;
 
@@ -10,12 +11,11 @@ use super::{Verdict, Violation};
 
 const NAME: &str = "history_is_whole";
 
-/// Judges whole histories.
 #[derive(Debug, Default)]
 pub(crate) struct HistoryIsWhole;
 
 impl HistoryIsWhole {
-    pub(crate) fn judge(
+    pub(crate) fn check(
         &self,
         member: usize,
         history: &[Rc<SealedEvent>],

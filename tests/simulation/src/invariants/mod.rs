@@ -1,4 +1,4 @@
-//! What must never be otherwise: one file for each invariant, and where the world tells them what happened.
+//! The invariants, one in each file, and the hooks through which the simulation checks them.
 
 pub(crate) mod allocations_are_whole;
 pub(crate) mod deployed_as_asked;
@@ -31,15 +31,15 @@ use steps_once::StepsOnce;
 use stream_in_order::StreamInOrder;
 use waiting_is_explained::WaitingIsExplained;
 
-/// A command's place in the log: the entry, and which of its commands.
-pub(crate) type Place = (usize, usize);
+/// A command's position in the log: its entry, and its index in that entry.
+pub(crate) type LogPosition = (usize, usize);
 
 /// A broken invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Violation {
-    /// Its name: that of its file.
+    /// The invariant's name, which is also that of its file.
     pub(crate) invariant: &'static str,
-    /// What was seen.
+    /// The observation that contradicts it.
     pub(crate) what: String,
 }
 
@@ -49,10 +49,9 @@ impl Violation {
     }
 }
 
-/// What an invariant says of something that happened.
+/// The result of checking an invariant.
 pub(crate) type Verdict = Result<(), Violation>;
 
-/// All of them.
 #[derive(Debug, Default)]
 pub(crate) struct Invariants {
     pub(crate) allocations_are_whole: RefCell<AllocationsAreWhole>,
@@ -70,65 +69,65 @@ pub(crate) struct Invariants {
 }
 
 impl World {
-    /// A member applied an entry.
+    /// Called when a member has applied a command.
     pub(crate) fn applied(
         &self,
         member: usize,
-        place: Place,
+        position: LogPosition,
         command: &Command,
         outcome: &Outcome,
         events: &[SealedEvent],
     ) {
         let all = &self.invariants;
         let state = self.members[member].state.borrow();
-        self.judge(all.outcomes_once.borrow_mut().applied(place, command.id, outcome, events));
-        let is_first = !all.members_agree.borrow().knows(place);
-        self.judge(all.members_agree.borrow_mut().applied(member, place, &state, outcome));
+        self.check(all.outcomes_once.borrow_mut().applied(position, command.id, outcome, events));
+        let is_first = !all.members_agree.borrow().knows(position);
+        self.check(all.members_agree.borrow_mut().applied(member, position, &state, outcome));
         if !is_first {
             return;
         }
-        self.note(&format!("log {}: {} {}", place.0, command.actor, said(outcome)));
-        self.judge(all.allocations_are_whole.borrow_mut().applied(command, events));
+        self.note(&format!("log {}: {} {}", position.0, command.actor, summary(outcome)));
+        self.check(all.allocations_are_whole.borrow_mut().applied(command, events));
         for event in events {
             self.note(&format!("  {} {}", event.record.subject, event.record.event.name()));
             let now = self.exec.now();
-            self.judge(all.failures_have_a_cause.borrow_mut().happened(now, event));
+            self.check(all.failures_have_a_cause.borrow_mut().happened(now, event));
             all.steps_once.borrow_mut().happened(&state, event);
-            self.judge(all.rollouts_in_bounds.borrow_mut().happened(&state, event));
-            self.judge(all.waiting_is_explained.judge(&state, &event.record.subject));
+            self.check(all.rollouts_in_bounds.borrow_mut().happened(&state, event));
+            self.check(all.waiting_is_explained.check(&state, &event.record.subject));
         }
     }
 
-    /// Whoever sent a command got its outcome.
+    /// Called when the sender of a command receives its outcome.
     pub(crate) fn answered(&self, command: &Command, outcome: &Outcome) {
-        self.judge(self.invariants.outcomes_once.borrow_mut().answered(command.id, outcome));
+        self.check(self.invariants.outcomes_once.borrow_mut().answered(command.id, outcome));
     }
 
-    /// What must be so once everything has come to rest.
-    pub(crate) fn judge_the_end(&self) {
+    /// Checks the invariants that must hold once the cluster is quiescent.
+    pub(crate) fn check_final_state(&self) {
         let all = &self.invariants;
         for (index, member) in self.members.iter().enumerate() {
-            self.judge(all.history_is_whole.judge(
+            self.check(all.history_is_whole.check(
                 index,
                 &member.history.borrow(),
                 &member.state.borrow(),
             ));
             let applied = *member.applied.get();
-            self.judge(all.members_agree.borrow_mut().same_to_the_byte(
+            self.check(all.members_agree.borrow_mut().compare_bytes(
                 index,
                 (applied, 0),
                 &member.state.borrow(),
             ));
         }
         let state = self.members[0].state.borrow();
-        self.judge(all.stream_in_order.borrow().complete(&state));
+        self.check(all.stream_in_order.borrow().complete(&state));
         for machine in &self.machines {
-            self.judge(all.deployed_as_asked.judge(&state, machine));
+            self.check(all.deployed_as_asked.check(&state, machine));
         }
     }
 }
 
-fn said(outcome: &Outcome) -> String {
+fn summary(outcome: &Outcome) -> String {
     match outcome {
         Ok(accepted) => format!("-> {}", accepted.revision),
         Err(rejection) => format!("-> refused: {rejection}"),

@@ -1,7 +1,7 @@
-//! A disk with a partition table at its start holds the whole image that the table belongs to, at any moment, also right
-//! after the power went. Cleaning is the exception: it leaves the table to its end on purpose.
+//! A disk that starts with a partition table holds that table's complete image at all times, even
+//! right after a power loss. Cleaning is exempt, because it erases the table last.
 //!
-//! Why: half an image with a table boots, into something that nobody has ever tested.
+//! A partial image with a table would boot into an untested system.
 
 use bessemer_domain::model::ids::NodeId;
 
@@ -10,12 +10,11 @@ use crate::disk::Disk;
 
 const NAME: &str = "no_half_image";
 
-/// Judges disks.
 #[derive(Debug, Default)]
 pub(crate) struct NoHalfImage;
 
 impl NoHalfImage {
-    pub(crate) fn judge(&self, node: NodeId, disk: &Disk) -> Verdict {
+    pub(crate) fn check(&self, node: NodeId, disk: &Disk) -> Verdict {
         match disk.table() {
             Some(image) if !disk.is_being_erased && !disk.holds(image) => {
                 let what = format!("node {node} has the table of {image:?} and not all of it");

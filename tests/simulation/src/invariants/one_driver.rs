@@ -1,7 +1,8 @@
-//! Neither an agent nor a BMC obeys an order of an older claim after one of a newer claim.
+//! Neither an agent nor a BMC executes an order of an older claim after one of a newer claim.
 //!
-//! Why: two conductors at one machine power it off under a write, or boot what the other one is erasing. Agents refuse
-//! old epochs themselves. A BMC knows none: there, only leases keep the old conductor from sending.
+//! With two conductors on one machine, one could power it off during a write, or boot a disk that
+//! the other is erasing. Agents reject stale epochs. BMCs have no fencing token, so only the lease
+//! stops the old conductor.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use super::{Verdict, Violation};
 
 const NAME: &str = "one_driver";
 
-/// The newest epoch that each obeyed.
+/// The highest epoch that each BMC and agent has accepted.
 #[derive(Debug, Default)]
 pub(crate) struct OneDriver {
     bmcs: BTreeMap<NodeId, u64>,
@@ -23,7 +24,7 @@ impl OneDriver {
         obeyed("the BMC", &mut self.bmcs, node, epoch)
     }
 
-    /// A machine's agent lives as long as its boot.
+    /// An agent remembers its epoch only until the machine's next boot.
     pub(crate) fn agent_booted(&mut self, node: NodeId) {
         self.agents.remove(&node);
     }

@@ -1,36 +1,37 @@
-//! A command has one outcome, and causes its events once, however often it is sent and whoever answers.
+//! A command has one outcome and causes its events once, however often it is sent and whichever
+//! member responds.
 //!
-//! Why: a client that repeats a request after a timeout must not deploy twice, and must not be told another story.
+//! A client that retries after a timeout must not deploy twice or get a different outcome.
 
 use std::collections::BTreeMap;
 
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::{Outcome, SealedEvent};
 
-use super::{Place, Verdict, Violation};
+use super::{LogPosition, Verdict, Violation};
 
 const NAME: &str = "outcomes_once";
 
-/// What became of each command.
+/// The first outcome of each command.
 #[derive(Debug, Default)]
 pub(crate) struct OutcomesOnce {
     outcomes: BTreeMap<CommandId, Outcome>,
-    /// Where in the log it caused its events.
-    caused_at: BTreeMap<CommandId, Place>,
+    /// The log position at which each command caused its events.
+    caused_at: BTreeMap<CommandId, LogPosition>,
 }
 
 impl OutcomesOnce {
     pub(crate) fn applied(
         &mut self,
-        place: Place,
+        position: LogPosition,
         command: CommandId,
         outcome: &Outcome,
         events: &[SealedEvent],
     ) -> Verdict {
         if !events.is_empty() {
-            let first = *self.caused_at.entry(command).or_insert(place);
-            if first != place {
-                let what = format!("command {command} caused events at {first:?} and {place:?}");
+            let first = *self.caused_at.entry(command).or_insert(position);
+            if first != position {
+                let what = format!("command {command} caused events at {first:?} and {position:?}");
                 return Err(Violation::new(NAME, what));
             }
         }

@@ -1,7 +1,8 @@
-//! A rollout has no more machines in flight than it may, gives no machine its deployment twice, and ends or says what it waits
-//! for.
+//! A rollout stays within its limit of machines in flight, deploys no machine twice, and either
+//! ends or reports what it waits for.
 //!
-//! Why: one that runs away with a bad image takes the whole fleet with it, and one that is stuck leaves half of it behind.
+//! An unbounded rollout of a bad image breaks the whole fleet, and a stuck one leaves it partly
+//! updated.
 
 use std::collections::BTreeSet;
 
@@ -14,14 +15,14 @@ use super::{Verdict, Violation};
 
 const NAME: &str = "rollouts_in_bounds";
 
-/// The deployments that were ever asked for.
+/// The ids of all deployments requested so far.
 #[derive(Debug, Default)]
 pub(crate) struct RolloutsInBounds {
     deployments: BTreeSet<PlanId>,
 }
 
 impl RolloutsInBounds {
-    /// Judges an event; `state` is the one after its command.
+    /// Checks an event. `state` is the state after its command.
     pub(crate) fn happened(&mut self, state: &State, event: &SealedEvent) -> Verdict {
         if let Event::DeploymentRequested { deployment } = &event.record.event
             && !self.deployments.insert(deployment.id)

@@ -1,7 +1,8 @@
-//! An agent does one task at a time, none that it has ended before, and none whose step has ended in the ledger.
+//! An agent runs one task at a time. It never starts a task that it has finished, or whose step has
+//! ended in the ledger.
 //!
-//! Why: a step that must not be repeated, a firmware update say, is safe only if "once" holds for every step. A step
-//! that was cut off half way is begun again, and says so.
+//! Steps that are not idempotent, such as firmware updates, depend on this. An interrupted step is
+//! restarted with `resume` set.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,12 +14,11 @@ use super::{Verdict, Violation};
 
 const NAME: &str = "steps_once";
 
-/// Tasks of agents and ends of steps.
 #[derive(Debug, Default)]
 pub(crate) struct StepsOnce {
-    /// By node: what its agent does.
+    /// The running task of each node's agent.
     running: BTreeMap<NodeId, String>,
-    /// By node: what its agent has ended in this life.
+    /// The tasks that each node's current agent process has finished.
     answered: BTreeMap<NodeId, BTreeSet<String>>,
     /// Tasks of steps that have ended.
     over: BTreeSet<String>,
@@ -51,7 +51,8 @@ impl StepsOnce {
         }
     }
 
-    /// Notes the ends of steps; `state` is the one after the event's command, whose plan may be another one by now.
+    /// Records the ends of steps. `state` is the state after the event's command, in which the node
+    /// may already have another plan.
     pub(crate) fn happened(&mut self, state: &State, event: &SealedEvent) {
         let Subject::Node(node) = &event.record.subject else { return };
         let plan = state.node(*node).and_then(|node| node.plan.as_ref());

@@ -1,7 +1,7 @@
-//! The stream holds, for every subject, a prefix of its events, in order, without a gap or a double; all of them in the
-//! end.
+//! For each subject, the stream holds a prefix of its events, in order and without gaps or
+//! duplicates. At the end of a run it holds all of them.
 //!
-//! Why: whoever builds on the stream (billing, a CMDB, a dashboard) has no other way to see that something is missing.
+//! Consumers such as billing, a CMDB or a dashboard have no other way to detect a missing event.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::{Verdict, Violation};
 
 const NAME: &str = "stream_in_order";
 
-/// How much of each subject is in the stream.
+/// The sequence of each subject's last event in the stream.
 #[derive(Debug, Default)]
 pub(crate) struct StreamInOrder {
     stored: BTreeMap<Subject, u64>,

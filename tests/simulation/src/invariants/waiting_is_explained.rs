@@ -1,6 +1,7 @@
-//! A node that is on its way has a step, says what it waits for, and has a deadline once the step has begun.
+//! A node in a transient state has a step, reports what it waits for, and has a deadline once the
+//! step has started.
 //!
-//! Why: "stuck in wait call-back since Tuesday" is Ironic's best known failure. Nobody can act on a node that says nothing.
+//! An operator cannot fix a node that is stuck without a reason, as in Ironic's `wait call-back`.
 
 use bessemer_domain::model::node::{Node, StepStatus};
 use bessemer_domain::queries::effects::waiting_on;
@@ -10,13 +11,12 @@ use super::{Verdict, Violation};
 
 const NAME: &str = "waiting_is_explained";
 
-/// Judges nodes.
 #[derive(Debug, Default)]
 pub(crate) struct WaitingIsExplained;
 
 impl WaitingIsExplained {
-    /// Judges what an event about `subject` may have changed.
-    pub(crate) fn judge(&self, state: &State, subject: &Subject) -> Verdict {
+    /// Checks the nodes that an event of `subject` may have affected.
+    pub(crate) fn check(&self, state: &State, subject: &Subject) -> Verdict {
         match subject {
             Subject::Node(id) => state.node(*id).map_or(Ok(()), |node| explained(state, node)),
             Subject::Conductor(_) => state.nodes().try_for_each(|node| explained(state, node)),

@@ -1,4 +1,4 @@
-//! Counts what the sequences have reached, so that a quiet search can be told from an idle one.
+//! Counts what the sequences have reached, to detect a search that passes without testing anything.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,7 +1,7 @@
 //! The generators of commands.
 //!
-//! A generator of a report tells the truth about its machine, or sends something that the core must
-//! reject. Otherwise the oracle would find the lie and not a fault of the core.
+//! A generated report is either accurate or one that the core must reject. Otherwise the oracle
+//! would flag the false report and not a bug in the core.
 
 mod allocations;
 mod cluster;

@@ -30,8 +30,8 @@ const PARTS: [Part; 7] = [
 ];
 
 impl Run {
-    /// Sends a command for the slot's node, as an operator, its owner or its lessee. Returns whether
-    /// it was accepted.
+    /// Sends a command for the slot's node, as an operator, its owner or its lessee. Returns
+    /// whether it was accepted.
     pub(super) fn order(&mut self, body: CommandBody) -> bool {
         let Some(node) = self.node() else { return self.request(body) };
         let (role, project) = match self.rng.u32(..6) {

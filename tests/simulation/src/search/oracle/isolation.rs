@@ -1,4 +1,4 @@
-//! The invariants that keep tenants apart, judged by the switch ports and the running code.
+//! The invariants of tenant isolation, checked against the switch ports and the running code.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -112,8 +112,8 @@ impl Isolation {
         }
     }
 
-    /// Judges the machines as they are now.
-    pub(in crate::search) fn judge(&mut self, state: &State, machines: &[Machine]) -> Verdict {
+    /// Checks the current state of the machines.
+    pub(in crate::search) fn check(&mut self, state: &State, machines: &[Machine]) -> Verdict {
         let mut found = BTreeMap::new();
         for machine in machines {
             let shared = self.shared_network(state, machine, machines);

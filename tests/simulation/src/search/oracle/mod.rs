@@ -82,7 +82,7 @@ impl Oracle {
         }
     }
 
-    /// Orders from below the level are not judged.
+    /// Orders from below the level are not checked.
     fn level_changed(&mut self, state: &State, machines: &[Machine]) {
         if self.level < self.orders_level && state.feature_level() >= self.orders_level {
             self.systems.forget_unsettled(state, machines);
@@ -94,7 +94,7 @@ impl Oracle {
 
     /// A switch port has changed, or a machine has started.
     pub(super) fn judge_isolation(&mut self, state: &State, machines: &[Machine]) {
-        if let Some(Err(violation)) = self.isolation.as_mut().map(|it| it.judge(state, machines)) {
+        if let Some(Err(violation)) = self.isolation.as_mut().map(|it| it.check(state, machines)) {
             self.fail(violation);
         }
     }
@@ -149,7 +149,7 @@ impl Oracle {
         machines: &[Machine],
     ) {
         for event in events {
-            if let Err(violation) = WaitingIsExplained.judge(after, &event.record.subject) {
+            if let Err(violation) = WaitingIsExplained.check(after, &event.record.subject) {
                 self.fail(violation);
             }
             let Subject::Node(id) = event.record.subject else { continue };
@@ -163,7 +163,7 @@ impl Oracle {
         let verdicts = [
             self.inheritance.accepted(body, events, (before, after)),
             self.previews.accepted(events, after),
-            operations::judge(events, after),
+            operations::check(events, after),
         ];
         verdicts.into_iter().for_each(|verdict| self.judge_order(verdict));
         self.level_changed(after, machines);

@@ -8,7 +8,7 @@ use crate::invariants::{Verdict, Violation};
 
 const INVARIANT: &str = "operations_have_their_results";
 
-pub(super) fn judge(events: &[SealedEvent], after: &State) -> Verdict {
+pub(super) fn check(events: &[SealedEvent], after: &State) -> Verdict {
     for record in events.iter().map(|it| &it.record) {
         let Subject::Node(id) = record.subject else { continue };
         let mut running = after.operations().running_on(id);
