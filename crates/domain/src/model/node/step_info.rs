@@ -62,7 +62,7 @@ fn info(kind: StepKind<'_>) -> Info<'_> {
         StepKind::VerifyPower => Info::new("power", "verify")
             .priority(0)
             .minutes(1)
-            .waits_for("the BMC to tell the power state"),
+            .waits_for("the BMC to report the power state"),
         StepKind::PrepareImage => Info::new("deploy", "prepare_image")
             .priority(300)
             .minutes(360)
@@ -103,7 +103,7 @@ fn info(kind: StepKind<'_>) -> Info<'_> {
             .priority(100)
             .minutes(180)
             .in_wait_state()
-            .waits_for("the installer to say that it is done"),
+            .waits_for("the installer to report completion"),
         StepKind::TearDownInstaller => Info::new("deploy", "tear_down_installer")
             .priority(40)
             .minutes(30)
@@ -146,12 +146,12 @@ fn info(kind: StepKind<'_>) -> Info<'_> {
             .priority(100)
             .minutes(10)
             .in_wait_state()
-            .waits_for("the agent to dissolve the disks' arrays"),
+            .waits_for("the agent to delete the RAID arrays"),
         StepKind::CreateRaid => Info::new("raid", "create_configuration")
             .priority(0)
             .minutes(30)
             .in_wait_state()
-            .waits_for("the agent to make arrays of the disks"),
+            .waits_for("the agent to create the RAID arrays"),
         StepKind::DeleteVolumes => Info::new("raid", "delete_configuration")
             .priority(100)
             .minutes(90)
@@ -188,7 +188,7 @@ fn info(kind: StepKind<'_>) -> Info<'_> {
             .priority(100)
             .minutes(10)
             .in_wait_state()
-            .waits_for("the agent to let the rescue user in"),
+            .waits_for("the agent to enable the rescue login"),
         StepKind::TearDownRescue => {
             Info::new("rescue", "tear_down_rescue").priority(100).minutes(10).waits_for(POWER_OFF)
         }

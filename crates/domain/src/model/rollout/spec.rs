@@ -175,7 +175,7 @@ impl HealthCheckKind {
             Self::Url(url) => format!("{url} to answer"),
             Self::Command(name) => format!("health command `{name}` to succeed"),
             Self::CallBack {} => {
-                "somebody to report by `rollout report` that it is well".to_owned()
+                "somebody to report by `rollout report` that it is healthy".to_owned()
             }
         }
     }
