@@ -106,7 +106,7 @@ impl Agent {
             }
             self.world.exec.pause(100..=2_000).await;
         }
-        unreachable!("members are asked for ever")
+        unreachable!("the cycle of members never ends")
     }
 
     async fn session(&mut self, conductor: usize) -> SessionEnd {

@@ -55,7 +55,7 @@ pub(crate) fn image_spec(image: Option<Image>) -> ImageSpec {
         checksum: &"ab".repeat(32),
         ..ImageInput::default()
     };
-    ImageSpec::try_new(&input).expect("it is a proper request")
+    ImageSpec::try_new(&input).expect("the image spec is valid")
 }
 
 /// The image that a spec names; `None` if it is corrupt.

@@ -201,7 +201,7 @@ fn unfinished_work(world: &World) -> String {
         })
         .collect();
     format!(
-        "{} of {NODES} users have what they want; not published: {:?}; {}; {}",
+        "{} of {NODES} clients have finished; not published: {:?}; {}; {}",
         world.clients.finished(),
         unpublished(world),
         nodes.join("; "),

@@ -80,7 +80,7 @@ impl Machine {
 impl World {
     pub(crate) fn machine_of(&self, node: NodeId) -> &Machine {
         let machine = self.machines.iter().find(|machine| machine.node == node);
-        machine.expect("users enrol only machines that there are")
+        machine.expect("users enrol only existing machines")
     }
 
     /// Sends an order to a machine's BMC. The order takes effect within 100 ms or never, even if

@@ -85,7 +85,7 @@ impl World {
     fn call_back(&self, state: &State, rollout: &Rollout) -> Option<CommandBody> {
         let mut all = stages(state, rollout);
         let (node, ..) = all.find(|(_, stage, _)| *stage == Stage::Checking)?;
-        let failure = self.exec.chance(10).then(|| "smells odd".to_owned());
+        let failure = self.exec.chance(10).then(|| "unhealthy".to_owned());
         Some(CommandBody::CallBack { rollout: rollout.id, node, failure })
     }
 }

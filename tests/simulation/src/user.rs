@@ -75,7 +75,7 @@ impl World {
         }
         self.deploy_final_image(node).await;
         self.clients.mark_finished(index);
-        self.note(&format!("user {index} has what it wants"));
+        self.note(&format!("user {index} has finished"));
     }
 
     /// Drains a conductor, even the last one, and resumes it later.
@@ -125,7 +125,7 @@ impl World {
     fn any_request(&self, node: &Node) -> Option<CommandBody> {
         use ProvisionState as At;
         if self.exec.chance(6) {
-            let reason = node.maintenance.is_none().then(|| "a look inside".to_owned());
+            let reason = node.maintenance.is_none().then(|| "repair".to_owned());
             let (node, expected_version) = (node.id, None);
             return Some(CommandBody::SetMaintenance { node, expected_version, reason });
         }

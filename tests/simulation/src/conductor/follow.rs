@@ -66,7 +66,7 @@ impl Conductor {
                 received_at = exec.now();
                 let events: Vec<_> = source.history.borrow().iter().skip(known).cloned().collect();
                 if !self.fold(&events) {
-                    self.note("what it follows is not whole");
+                    self.note("the event stream has a gap or a wrong hash");
                     return;
                 }
             } else if !is_open || exec.now() - received_at >= SILENCE_MAX {

@@ -71,7 +71,7 @@ impl Conductor {
             }
         };
         if let Err(rejection) = self.report(job, last).await {
-            self.note(&format!("end of {} not taken: {rejection}", job.step));
+            self.note(&format!("result of {} rejected: {rejection}", job.step));
             self.world.exec.sleep(RETRY_PAUSE).await;
         }
     }
@@ -211,7 +211,8 @@ impl Conductor {
     async fn prepare(&self, job: &Job) -> Result<Image, Failure> {
         let deployment = self.deployment(job)?;
         let image = deployment.spec.image.as_ref();
-        let image = image.ok_or_else(|| Failure::new("IMAGE_MISSING", "there is none"))?;
+        let image =
+            image.ok_or_else(|| Failure::new("IMAGE_MISSING", "the deployment has no image"))?;
         let mut pause = RETRY_PAUSE;
         loop {
             match self.world.prepare_image(image).await {
@@ -219,7 +220,7 @@ impl Conductor {
                 Err(PrepareError::Refused) => {
                     return Err(Failure::new(
                         "IMAGE_CHECKSUM_MISMATCH",
-                        "the image is not what was asked",
+                        "the image does not match its checksum",
                     ));
                 }
                 Err(PrepareError::Unreachable) => self.world.exec.sleep(pause).await,
@@ -233,7 +234,7 @@ impl Conductor {
         let deployment = state.node(job.node).and_then(|node| node.deployment.clone());
         deployment
             .map(|held| *held)
-            .ok_or_else(|| Failure::new("DEPLOYMENT_MISSING", "the node holds none"))
+            .ok_or_else(|| Failure::new("DEPLOYMENT_MISSING", "the node has no deployment"))
     }
 
     /// Returns the node's session. Boots a new agent if none connects in time.
@@ -288,7 +289,7 @@ impl Conductor {
             let end = session.update.until(|update| match update {
                 Some((of, Report::Succeeded)) if *of == task_id => Some(Ok(())),
                 Some((of, Report::Failed(reason))) if *of == task_id => {
-                    Some(Err(Failure::new(reason, "the agent says so")))
+                    Some(Err(Failure::new(reason, "the agent reported a failure")))
                 }
                 Some(_) | None => None,
             });

@@ -49,7 +49,7 @@ impl Conductor {
             let is_held = self.has_lease();
             let lease_changed = workload.note_lease(is_held);
             if lease_changed {
-                self.note(if is_held { "holds its lease" } else { "is not sure of its lease" });
+                self.note(if is_held { "holds its lease" } else { "has no valid lease" });
             }
             if lease_changed && !is_held {
                 // The agents then look up their nodes' current conductors.
@@ -119,7 +119,7 @@ impl Conductor {
             Effect::RunStep { epoch, plan, index, step } => {
                 self.run_step(&Job { node, epoch, plan, index, step }).await;
             }
-            Effect::SetManagement { .. } => unreachable!("simulated users ask for nothing of it"),
+            Effect::SetManagement { .. } => unreachable!("simulated users change no BMC settings"),
             Effect::MoveNetwork { .. } => unreachable!("simulated nodes have no switch ports"),
             Effect::Idle { .. } => unreachable!("simulated conductors keep no agents"),
             Effect::SetPower { epoch, target, requested_at, until, .. } => {
@@ -127,7 +127,7 @@ impl Conductor {
                 let requested_at = Some(requested_at);
                 let body = CommandBody::ReportPower { node, epoch, requested_at, result };
                 if let Err(rejection) = self.propose(body).await {
-                    self.note(&format!("power report not taken: {rejection}"));
+                    self.note(&format!("power report rejected: {rejection}"));
                     self.world.exec.sleep(RETRY_AFTER).await;
                 }
             }
@@ -169,7 +169,7 @@ impl Conductor {
                 .node(node)
                 .is_some_and(|node| node.provision.state != ProvisionState::Active);
         let mut pause = RETRY_PAUSE;
-        let mut last_error = "no conductor could see to it in time".to_owned();
+        let mut last_error = "the request timed out before it started".to_owned();
         let mut is_due = is_left_running || self.now() < until;
         while is_due {
             match self.change_power(node, epoch, target).await {

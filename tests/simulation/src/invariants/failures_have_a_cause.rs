@@ -35,7 +35,7 @@ impl FailuresHaveACause {
                 });
                 if is_early {
                     let what =
-                        format!("node {node}: {step} was given up early: {known:?}, now {now:?}");
+                        format!("node {node}: {step} timed out early: {known:?}, now {now:?}");
                     return Err(Violation::new(NAME, what));
                 }
                 Ok(())

@@ -56,7 +56,7 @@ impl MembersAgree {
         if *first == bytes {
             return Ok(());
         }
-        let what = format!("after {position:?} the state of member {member} is not the others'");
+        let what = format!("after {position:?} the state of member {member} differs");
         Err(Violation::new(NAME, what))
     }
 }

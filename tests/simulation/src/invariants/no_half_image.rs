@@ -17,7 +17,8 @@ impl NoHalfImage {
     pub(crate) fn check(&self, node: NodeId, disk: &Disk) -> Verdict {
         match disk.table() {
             Some(image) if !disk.is_being_erased && !disk.holds(image) => {
-                let what = format!("node {node} has the table of {image:?} and not all of it");
+                let what =
+                    format!("node {node} has the table of {image:?} but only part of its data");
                 Err(Violation::new(NAME, what))
             }
             Some(_) | None => Ok(()),

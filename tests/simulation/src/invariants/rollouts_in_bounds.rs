@@ -43,18 +43,18 @@ fn in_bounds(state: &State, rollout: &Rollout) -> Verdict {
     let (limits, in_flight) = (rollout.spec.limits, rollout.in_flight.len());
     let (canary, succeeded) = (limits.canary as usize, rollout.succeeded());
     if in_flight > limits.max_in_flight as usize {
-        return broken("more than it may have");
+        return broken("exceeds max_in_flight");
     }
     if succeeded < canary && in_flight + succeeded > canary {
-        return broken("others began beside the canary");
+        return broken("other nodes started before the canary succeeded");
     }
     if rollout.standing == Standing::Running && in_flight == 0 {
-        return broken("nothing will ever move it");
+        return broken("cannot make progress");
     }
     let is_over = rollout.standing.is_final() && in_flight == 0;
     let waits = rollout::waiting_on(state, rollout).filter(|waits| !waits.what.is_empty());
     if waits.is_none() && !is_over {
-        return broken("does not say what it waits for");
+        return broken("does not report what it waits for");
     }
     Ok(())
 }

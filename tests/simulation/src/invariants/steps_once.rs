@@ -33,13 +33,13 @@ impl StepsOnce {
     pub(crate) fn begun(&mut self, node: NodeId, task: &str) -> Verdict {
         let broken = |what: String| Err(Violation::new(NAME, format!("node {node}: {what}")));
         if self.over.contains(task) {
-            return broken(format!("task {task} is begun, and its step has ended"));
+            return broken(format!("task {task} started after its step ended"));
         }
         if self.answered.get(&node).is_some_and(|answered| answered.contains(task)) {
-            return broken(format!("task {task} is begun by an agent that has ended it before"));
+            return broken(format!("task {task} started on an agent that had finished it"));
         }
         match self.running.insert(node, task.to_owned()) {
-            Some(other) => broken(format!("task {task} is begun while {other} runs")),
+            Some(other) => broken(format!("task {task} started while {other} was running")),
             None => Ok(()),
         }
     }

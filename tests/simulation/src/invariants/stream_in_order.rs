@@ -40,7 +40,7 @@ impl StreamInOrder {
                 state.version_of(&subject),
             );
             if there != version {
-                let what = format!("{there} of {version} events of {subject} are there in the end");
+                let what = format!("{there} of {version} events of {subject} were published");
                 return Err(Violation::new(NAME, what));
             }
         }

@@ -35,7 +35,7 @@ fn explained(state: &State, node: &Node) -> Verdict {
     }
     let Some((_, _, planned)) = node.current_step() else { return broken("has no step") };
     let Some(waiting) = waiting_on(state, node).filter(|waiting| !waiting.what.is_empty()) else {
-        return broken("does not say what it waits for");
+        return broken("does not report what it waits for");
     };
     let is_driven = node.maintenance.is_none()
         && !state.has_held_work(node.id)
