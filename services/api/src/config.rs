@@ -1,4 +1,4 @@
-//! What a member is told when it starts.
+//! A member's configuration.
 
 mod options;
 mod site;
@@ -20,7 +20,7 @@ pub(crate) use options::Timing;
 pub use options::{Options, RaftConfig};
 pub use site::{AgentConfig, DeployConfig};
 
-/// How a member of the API runs.
+/// The configuration of an API member.
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
@@ -31,25 +31,26 @@ pub struct Config {
     /// gRPC listen address for clients, conductors, agents and other members.
     #[serde(default = "default_listen")]
     pub listen: SocketAddr,
-    /// All members, including this one. A member with an empty `data_dir` asks them whether a cluster exists; if all are
-    /// new, they form one.
+    /// All members, including this one. A member with an empty `data_dir` asks them whether a
+    /// cluster exists; if all are new, they form one.
     pub members: Vec<Member>,
-    /// gRPC URLs of the image caches. Their order has no effect: a hash of an image's source decides
-    /// which is asked first. Without one, image requests are refused.
+    /// gRPC URLs of the image caches. Their order has no effect: a hash of an image's source
+    /// decides which is asked first. Without one, image requests are refused.
     #[serde(default)]
     pub image_caches: Vec<String>,
-    /// Listen address of the dashboard; off if unset. Without TLS there is no sign-in, and every visitor has full access.
+    /// Listen address of the dashboard; off if unset. Without TLS there is no sign-in, and every
+    /// visitor has full access.
     #[serde(default)]
     pub dashboard_listen: Option<SocketAddr>,
-    /// Host names of the dashboard, in addition to `localhost` and IP addresses. Other names are refused, to prevent DNS
-    /// rebinding.
+    /// Host names of the dashboard, in addition to `localhost` and IP addresses. Other names are
+    /// refused, to prevent DNS rebinding.
     #[serde(default)]
     pub dashboard_hosts: Vec<String>,
     /// Listen address of Ironic's REST API; off if unset.
     #[serde(default)]
     pub rest_listen: Option<SocketAddr>,
-    /// Authentication of REST callers. If unset: the strategy whose file or table is configured, else `token` with TLS,
-    /// else `noauth` on a loopback address.
+    /// Authentication of REST callers. If unset: the strategy whose file or table is configured,
+    /// else `token` with TLS, else `noauth` on a loopback address.
     #[serde(default)]
     pub rest_auth_strategy: Option<AuthStrategy>,
     /// Apache htpasswd file with bcrypt hashes, for `http_basic`.
@@ -58,11 +59,12 @@ pub struct Config {
     /// Keystone authentication of REST callers.
     #[serde(default)]
     pub rest_keystone: Option<KeystoneConfig>,
-    /// Base URL of links in REST responses, such as `https://metal.example.org:6385`. If unset: the request's host, with
-    /// `https` if the member has certificates.
+    /// Base URL of links in REST responses, such as `https://metal.example.org:6385`. If unset: the
+    /// request's host, with `https` if the member has certificates.
     #[serde(default)]
     pub rest_public_endpoint: Option<String>,
-    /// URL prefixes, ending in `/`, from which the member may fetch a config drive named in a provision request.
+    /// URL prefixes, ending in `/`, from which the member may fetch a config drive named in a
+    /// provision request.
     #[serde(default)]
     pub rest_configdrive_urls: Vec<String>,
     /// File of token hashes, as printed by `bessemer token issue`. Requires `tls`.
@@ -77,16 +79,17 @@ pub struct Config {
     /// Delete published events after this many days. If unset, events are kept forever.
     #[serde(default)]
     pub event_retention_days: Option<NonZeroU32>,
-    /// Maximum lag of reads with `stale_ok`; a member that is further behind refuses them. If unset, they are always
-    /// answered, even without a leader.
+    /// Maximum lag of reads with `stale_ok`; a member that is further behind refuses them. If
+    /// unset, they are always answered, even without a leader.
     #[serde(default)]
     pub staleness_max_milliseconds: Option<u32>,
-    /// File of keys from `bessemer secrets key`, newest first, that seal node secrets before they enter the log. Use the
-    /// same file on all members and conductors. If unset, secrets are stored unencrypted.
+    /// File of keys from `bessemer secrets key`, newest first, that seal node secrets before they
+    /// enter the log. Use the same file on all members and conductors. If unset, secrets are stored
+    /// unencrypted.
     #[serde(default)]
     pub secret_keys_file: Option<PathBuf>,
-    /// Hardware type of nodes created for unknown machines whose agent calls in; off if unset. Anyone who can reach a
-    /// member can then create nodes in state `enroll`.
+    /// Hardware type of nodes created for unknown machines whose agent calls in; off if unset.
+    /// Anyone who can reach a member can then create nodes in state `enroll`.
     #[serde(default)]
     pub discovery_driver: Option<String>,
     /// Default for new nodes: whether automated cleaning erases all data on all disks. A site
@@ -97,7 +100,8 @@ pub struct Config {
     /// The deploy interfaces that nodes and deployments may use; all by default.
     #[serde(default = "site::all_interfaces", deserialize_with = "site::interfaces")]
     pub enabled_deploy_interfaces: Vec<DeployInterface>,
-    /// Has no effect: the image cache always converts to raw, and an agent that downloads an image converts it while writing.
+    /// Has no effect: the image cache always converts to raw, and an agent that downloads an image
+    /// converts it while writing.
     #[serde(default = "enabled")]
     pub force_raw_images: bool,
     /// Defaults for the agent's downloads.
@@ -106,7 +110,8 @@ pub struct Config {
     /// Priorities of automated cleaning.
     #[serde(default)]
     pub deploy: DeployConfig,
-    /// Certificates for all listeners and outgoing connections. With them, callers must authenticate.
+    /// Certificates for all listeners and outgoing connections. With them, callers must
+    /// authenticate.
     #[serde(default)]
     pub tls: tls::Config,
     /// Listen address of metrics and health checks; off if unset.
@@ -120,7 +125,7 @@ pub struct Config {
     pub telemetry: telemetry::Config,
 }
 
-/// A member as the others reach it.
+/// A member's id and advertised address.
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
@@ -138,13 +143,13 @@ fn default_listen() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 6385))
 }
 
-/// Three heartbeats of a second: one may be lost and one late.
+/// Three heartbeat intervals of one second, so that one heartbeat may be lost and one late.
 const fn default_lease() -> u32 {
     3_000
 }
 
 impl Config {
-    /// A member of a cluster that these members form, with the defaults for everything else.
+    /// The default configuration for one of `members`.
     #[must_use]
     pub fn new(member_id: u64, data_dir: impl Into<PathBuf>, members: Vec<Member>) -> Self {
         Self {
@@ -216,7 +221,7 @@ mod tests {
         [[members]]\nid = 1\naddress = \"10.0.0.1:6385\"\n";
 
     #[test]
-    fn what_must_be_given_is_little() {
+    fn parses_minimal_config() {
         let config = load(SMALLEST).unwrap();
         assert_eq!(config.members[0].address, "10.0.0.1:6385");
         assert_eq!(config.conductor_lease(), Duration::from_secs(3));
@@ -224,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_is_not_known_is_named() {
+    fn rejects_unknown_field_by_name() {
         let error = load(&format!("image_cache = []\n{SMALLEST}")).unwrap_err();
         assert!(error.to_string().contains("image_cache"), "{error}");
     }

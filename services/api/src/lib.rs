@@ -1,8 +1,8 @@
 //! The API service: gRPC over the replicated ledger, Ironic's REST API, and a dashboard.
 //!
-//! The front ends `grpc`, `rest` and `dashboard` call `operations`, which turns a request into a command and reads the response
-//! from the state. Heartbeats and progress are kept in memory only. `upstream` relays to image caches and conductors; a member
-//! never connects to a machine.
+//! The front ends `grpc`, `rest` and `dashboard` call `operations`, which turns a request into a
+//! command and reads the response from the state. Heartbeats and progress are kept in memory only.
+//! `upstream` relays to image caches and conductors; a member never connects to a machine.
 //!
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
 //! release; programs should use `bessemer-client` and `bessemer-proto`.

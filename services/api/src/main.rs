@@ -1,4 +1,4 @@
-//! Runs a member of the API until it is told to stop.
+//! Runs an API member until it receives a stop signal.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -7,7 +7,8 @@ use anyhow::Context;
 use bessemer_runtime::config::Settings;
 use clap::Parser;
 
-/// Applying a command allocates and frees a dozen times. This one hands out what was freed last, which the processor still has.
+/// Applying a command allocates a dozen times. jemalloc reuses the most recently freed memory,
+/// which is still in the CPU cache.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

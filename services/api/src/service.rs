@@ -1,5 +1,5 @@
-//! Puts the parts together: one listener for clients, conductors, agents and the other members; one each for the
-//! dashboard, Ironic's REST API and metrics, where they are asked for.
+//! Starts a member: one gRPC listener for clients, conductors, agents and other members, and
+//! optional listeners for the dashboard, Ironic's REST API and metrics.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -33,7 +33,7 @@ use crate::operations::api::Api;
 use crate::operations::command_metrics::CommandMetrics;
 use crate::operations::commit::Commits;
 use crate::operations::conductor::level_of_conductors;
-use crate::operations::heard::Heard;
+use crate::operations::heard::HeartbeatCache;
 use crate::operations::share;
 use crate::operations::site::LedgerRules;
 use crate::upstream::image_caches::Pool;
@@ -42,42 +42,41 @@ use crate::{Config, Options, dashboard, grpc, rest};
 /// Calls in progress on one connection. A conductor multiplexes all its nodes over one.
 const STREAMS_PER_CONNECTION_MAX: u32 = 4096;
 
-/// Largest frame that peers may send: entries of the log have up to half a MiB, and each frame is a system call at both ends.
+/// Largest frame that peers may send: entries of the log have up to half a MiB, and each frame is a
+/// system call at both ends.
 const FRAME_BYTES_MAX: u32 = 256 << 10;
 
-/// How long calls in progress may go on once the member is told to stop.
+/// How long running calls may continue during shutdown.
 const GRACE: Duration = Duration::from_secs(3);
 
 /// A member could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The configuration contradicts itself.
+    /// The configuration is invalid.
     #[error("configuration: {field} {reason}")]
     Config {
-        /// Which field.
+        /// The invalid key.
         field: &'static str,
-        /// What is wrong with it.
         reason: String,
     },
-    /// The address cannot be listened at.
+    /// A listen address cannot be bound.
     #[error("cannot listen on {address}")]
     Listen {
         /// As configured.
         address: SocketAddr,
-        /// Why.
         #[source]
         source: std::io::Error,
     },
-    /// The address for metrics cannot be listened at.
+    /// The metrics address cannot be bound.
     #[error(transparent)]
     Metrics(#[from] monitor::ListenError),
-    /// The URL of an image cache is none.
+    /// An image cache's URL is invalid.
     #[error("image_caches: {0}")]
     ImageCache(InvalidUrl),
-    /// The certificates cannot be used, or there are none where there must be.
+    /// The certificates are invalid, or required but missing.
     #[error(transparent)]
     Tls(#[from] InvalidTls),
-    /// The keys of secrets cannot be used.
+    /// The sealing keys cannot be used.
     #[error(transparent)]
     Keys(#[from] InvalidKeyRing),
     /// The tokens cannot be used.
@@ -91,22 +90,19 @@ pub enum StartError {
     Ledger(#[from] OpenError),
 }
 
-/// A member stopped that should not have.
+/// A member stopped unexpectedly.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// The ledger can take no part any more.
+    /// The ledger has failed permanently.
     #[error("the ledger has failed: {reason}")]
-    Ledger {
-        /// What happened to it.
-        reason: String,
-    },
+    Ledger { reason: String },
     /// The listener failed.
     #[error("the server has failed")]
     Server(#[from] tonic::transport::Error),
     /// The listener of the dashboard, of Ironic's REST API or of the metrics failed.
     #[error("the HTTP server has failed")]
     Http(#[from] std::io::Error),
-    /// A defect of ours.
+    /// The member's task panicked.
     #[error("a task has panicked")]
     Panicked(#[from] JoinError),
 }
@@ -114,13 +110,13 @@ pub enum ServeError {
 /// A running member.
 #[derive(Debug)]
 pub struct Handle {
-    /// Where it listens.
+    /// The gRPC listener's address.
     pub address: SocketAddr,
-    /// Where it serves the dashboard, if it does.
+    /// The dashboard's address, if enabled.
     pub dashboard_address: Option<SocketAddr>,
-    /// Where it serves Ironic's REST API, if it does.
+    /// The address of Ironic's REST API, if enabled.
     pub rest_address: Option<SocketAddr>,
-    /// Where it serves metrics and health, if it does.
+    /// The address of metrics and health checks, if enabled.
     pub metrics_address: Option<SocketAddr>,
     task: JoinHandle<Result<(), ServeError>>,
     refused: CancellationToken,
@@ -134,16 +130,16 @@ impl Handle {
         self.refused.clone()
     }
 
-    /// Returns when the member has stopped.
+    /// Waits until the member has stopped.
     ///
     /// # Errors
-    /// [`ServeError`] when it was not told to.
+    /// [`ServeError`] if it stopped without a shutdown request.
     pub async fn stopped(self) -> Result<(), ServeError> {
         self.task.await?
     }
 }
 
-/// What a configuration makes, before anything listens.
+/// The components that are built from the configuration before serving.
 struct Parts {
     transport: Transport,
     guard: Guard,
@@ -197,7 +193,8 @@ impl Parts {
     }
 }
 
-/// Looks at a configuration, and at the files that it names, as [`start`] does, and starts nothing.
+/// Validates a configuration and the files that it names, as [`start`] does, without starting
+/// anything.
 ///
 /// # Errors
 /// As [`start`].
@@ -224,10 +221,11 @@ fn file_settings(
     })
 }
 
-/// Starts a member that listens where `config` says. It stops when `shutdown` is cancelled.
+/// Starts a member on the configured addresses. It stops when `shutdown` is cancelled.
 ///
 /// # Errors
-/// [`StartError`] when the address is taken, the ledger cannot be opened or the configuration is wrong.
+/// [`StartError`] if an address is in use, the ledger cannot be opened, or the configuration is
+/// invalid.
 pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Handle, StartError> {
     start_with(config, Options::default(), shutdown).await
 }
@@ -248,7 +246,7 @@ pub async fn start_with(
     assemble(listener, config, options, shutdown).await
 }
 
-/// The same on a listener that is bound already, for members whose ports are chosen by the system.
+/// Like [`start`], on a bound listener, for members with ephemeral ports.
 ///
 /// # Errors
 /// As [`start`].
@@ -284,7 +282,7 @@ async fn assemble(
     let dashboard_address = dashboard.as_ref().map(|(_, address)| *address);
     let rest_address = rest.as_ref().map(|((_, address), _)| *address);
     let metrics_address = metrics.as_ref().map(|(_, address)| *address);
-    let conditions = Arc::new(Mutex::new(Heard::default()));
+    let conditions = Arc::new(Mutex::new(HeartbeatCache::default()));
     let (ledger, raft) =
         open_ledger(&config, &options, file_settings.clone(), &transport, Arc::clone(&conditions))
             .await?;
@@ -313,7 +311,7 @@ async fn assemble(
         leases: Mutex::new(Leases::default()),
         has_caught_up: false.into(),
         has_awaited_notice: false.into(),
-        progress: Mutex::new(Heard::default()),
+        progress: Mutex::new(HeartbeatCache::default()),
         conditions,
         subscriptions,
         encoded_state: Arc::default(),
@@ -345,7 +343,7 @@ async fn open_ledger(
     options: &Options,
     file_settings: BTreeMap<String, String>,
     transport: &Transport,
-    conditions: Arc<Mutex<Heard<String, ConductorCondition>>>,
+    conditions: Arc<Mutex<HeartbeatCache<String, ConductorCondition>>>,
 ) -> Result<(Ledger, RaftServiceServer), OpenError> {
     let limit = move |state: &State| {
         level_of_conductors(state, &conditions.lock().unwrap_or_else(PoisonError::into_inner))
@@ -359,7 +357,7 @@ async fn open_ledger(
     Ledger::open_with(config.ledger(transport.clone()), ledger).await
 }
 
-/// With TLS callers are held to what they may do; without it nobody could prove who they are.
+/// Enforces access control with TLS. Without TLS, callers cannot authenticate.
 fn guard(config: &Config, transport: &Transport) -> Result<Guard, StartError> {
     let shown = [("token_file", config.token_file.is_some()), ("oidc", config.oidc.is_some())];
     let guard = if transport.is_secure() {
@@ -382,7 +380,7 @@ async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), StartErr
     Ok((listener, bound))
 }
 
-/// Serves until the member is told to stop or cannot go on.
+/// Serves until shutdown or a fatal error.
 async fn run(
     api: Arc<Api>,
     raft: RaftServiceServer,

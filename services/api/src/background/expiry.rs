@@ -1,4 +1,4 @@
-//! The leader's watch over conductors: one that falls silent loses its nodes.
+//! Expires the leases of conductors whose heartbeats have stopped, which reassigns their nodes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Whether this member is of use: as `grpc.health.v1` tells it, as monitoring asks, and as pages say it.
+//! This member's health, for `grpc.health.v1`, the readiness check and the dashboard.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use tonic_health::server::HealthReporter;
 
 use crate::operations::api::Api;
 
-/// How often it is looked at: a fraction of an election.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// A fraction of the election timeout.
+const POLL_PERIOD: Duration = Duration::from_millis(200);
 
-/// Whether this member can be asked for anything now, or why not.
-pub(crate) fn of_use(status: &Status) -> Result<(), String> {
+/// Returns the reason if this member cannot serve requests.
+pub(crate) fn check_serving(status: &Status) -> Result<(), String> {
     match (&status.failure, &status.waits_for, status.leader) {
         (Some(failure), ..) => Err(format!("the ledger has failed: {failure}")),
         (None, Some(what), _) => Err(format!("waiting for {what}")),
@@ -28,12 +28,13 @@ pub(crate) fn of_use(status: &Status) -> Result<(), String> {
 
 /// A rolling restart goes on to the next member when this one is ready, so it must have the log.
 pub(crate) fn readiness(api: &Api) -> Result<(), String> {
-    of_use(&api.ledger.status())?;
+    check_serving(&api.ledger.status())?;
     let has_caught_up = api.has_caught_up.load(Ordering::Relaxed);
     has_caught_up.then_some(()).ok_or_else(|| "catching up with the leader".to_owned())
 }
 
-/// Whether enough voters answer this leader. One that is cut off does not stop to lead, it only decides nothing.
+/// Whether this leader reaches a quorum. A partitioned leader does not step down, but cannot
+/// commit.
 fn has_majority(status: &Status) -> bool {
     let voters = status.members.iter().filter(|member| member.voter);
     let up = voters.clone().filter(|member| member.up == Some(true)).count();
@@ -42,7 +43,7 @@ fn has_majority(status: &Status) -> bool {
 
 /// Serving while a leader is known. Never ends; dropped when the member stops.
 pub(crate) async fn report(ledger: Ledger, reporter: HealthReporter) {
-    let mut looks = interval(LOOK_EVERY);
+    let mut looks = interval(POLL_PERIOD);
     let mut told = None;
     loop {
         looks.tick().await;

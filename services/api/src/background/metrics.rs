@@ -1,4 +1,4 @@
-//! What this member tells monitoring. The list for operators is `docs/reference/metrics.md`.
+//! This member's metrics, which `docs/reference/metrics.md` lists.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -20,9 +20,9 @@ use crate::operations::wait;
 
 type Labels<const N: usize> = [(&'static str, &'static str); N];
 
-/// What is looked up when it is asked for.
+/// Gauges that are computed at each scrape.
 #[derive(Debug, Default)]
-struct Looked {
+struct ScrapedGauges {
     revision: Gauge<u64, AtomicU64>,
     clock: Gauge<u64, AtomicU64>,
     ledger_ahead: Gauge<u64, AtomicU64>,
@@ -46,25 +46,25 @@ struct Looked {
 /// The member's metrics, and whether it is ready.
 pub(crate) fn monitor(api: &Arc<Api>, commands: &CommandMetrics) -> Monitor {
     let mut registry = Registry::with_prefix("bessemer_api");
-    let looked = Looked::default();
+    let gauges = ScrapedGauges::default();
     let r = &mut registry;
     let CommandMetrics { commands, commit_seconds } = commands.clone();
     r.register("commands", "Commands that this member put to the ledger", commands);
     r.register("commit_seconds", "From a proposal until it was applied here", commit_seconds);
-    looked.register(r);
+    gauges.register(r);
     api.guard.refused().register(r);
     let (asked, told) = (Arc::clone(api), Arc::clone(api));
     Monitor {
         registry,
         refresh: Box::new(move || {
-            looked.status(&asked.ledger.status());
-            looked.state(&asked.ledger.state());
+            gauges.status(&asked.ledger.status());
+            gauges.state(&asked.ledger.state());
         }),
         ready: Box::new(move || health::readiness(&told)),
     }
 }
 
-impl Looked {
+impl ScrapedGauges {
     fn register(&self, r: &mut Registry) {
         r.register("revision", "Newest event applied here", self.revision.clone());
         r.register("clock_timestamp_seconds", "This host's own clock", self.clock.clone());
@@ -121,7 +121,7 @@ impl Looked {
         self.log_index.set(status.last_log_index.unwrap_or_default());
         self.applied_index.set(status.applied_index.unwrap_or_default());
         self.snapshot_index.set(status.snapshot_index.unwrap_or_default());
-        // A member that is gone, or no longer known about, is not told about.
+        // Drop the series of members that were removed or whose lag is unknown.
         self.member_lag.clear();
         for member in &status.members {
             if let Some(lag) = member.lag {

@@ -1,5 +1,5 @@
-//! Drops this member's oldest events, when it is told how long to keep them. Each member does so for itself, and none by its own
-//! clock alone: one that is far ahead would make everything old.
+//! Deletes this member's events after the retention period, if one is set. Each member does so
+//! independently, but never by its own clock alone: a clock far ahead would expire all events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,22 +11,22 @@ use bessemer_wire::time;
 use tokio::time::{Instant, interval};
 
 use crate::operations::api::{Api, now};
-use crate::operations::heard::Heard;
+use crate::operations::heard::HeartbeatCache;
 
-/// How often it is looked for events to drop. They go file by file, and no file fills so soon.
-const LOOK_EVERY: Duration = Duration::from_secs(600);
+/// Events are deleted a file at a time, and no file fills within this interval.
+const POLL_PERIOD: Duration = Duration::from_secs(600);
 
-/// How far what a conductor says of events may be behind them: it has yet to hear of the newest, and clocks differ.
+/// The margin on a conductor's report, for replication lag and clock skew.
 const CONDUCTOR_LAG: Duration = Duration::from_secs(60);
 
 /// Never ends; dropped when the member stops.
 pub(crate) async fn run(api: Arc<Api>) {
-    let mut looks = interval(LOOK_EVERY);
+    let mut looks = interval(POLL_PERIOD);
     let mut last_look = now();
     loop {
         looks.tick().await;
         // All clocks can be wrong together, for a moment.
-        let confirmed = (std::mem::replace(&mut last_look, now()) + LOOK_EVERY).min(last_look);
+        let confirmed = (std::mem::replace(&mut last_look, now()) + POLL_PERIOD).min(last_look);
         let Some(days) = api.setting(settings::EVENT_RETENTION) else { continue };
         // A member that was down must not act on a setting that has been reset since.
         if api.ledger.catch_up().await.is_err()
@@ -54,22 +54,23 @@ pub(crate) async fn run(api: Arc<Api>) {
     }
 }
 
-/// The time of the oldest events that are to be kept, if it is known. It counts from the clock that is furthest behind, of this
-/// member's, every conductor's and that of history.
+/// The time from which events must be kept, if known. It is based on the earliest of this member's
+/// clock, the conductors' clocks and the ledger's clock.
 fn wanted_from(
     state: &State,
-    conditions: &Heard<String, v1::ConductorCondition>,
+    conditions: &HeartbeatCache<String, v1::ConductorCondition>,
     now: Timestamp,
     retention: Duration,
 ) -> Option<Timestamp> {
     Some(published_until(state, conditions, now)?.min(state.now()) - retention)
 }
 
-/// The time before which every event is published, by the word and the clocks of the conductors, who do that. Not known while one
-/// of them is not heard, nor as long as they are behind since the ring moved: what the one before had left to do may be older.
+/// The time before which all events are published, by the conductors' reports and clocks. Unknown
+/// while a conductor has not reported, or until they have caught up with the last ring change: the
+/// previous owner's backlog may be older.
 fn published_until(
     state: &State,
-    conditions: &Heard<String, v1::ConductorCondition>,
+    conditions: &HeartbeatCache<String, v1::ConductorCondition>,
     now: Timestamp,
 ) -> Option<Timestamp> {
     // The others report no backlog, because they publish nothing.
@@ -81,7 +82,7 @@ fn published_until(
         let condition = conditions.of(&conductor.id.to_string(), Instant::now())?;
         let said_at = time::from_proto(condition.said_at.as_ref()?);
         let since = condition.unpublished_since.as_ref().map_or(said_at, time::from_proto);
-        // For how long it has been behind is right whatever its clock says.
+        // The backlog's age does not depend on the conductor's clock offset.
         Some(said_at.min(now) - said_at.since(since))
     });
     let until = caught_up_at.min().flatten()? - CONDUCTOR_LAG;
@@ -107,7 +108,7 @@ mod tests {
         EventRecord { revision: Revision(1), subject, sequence: 1, at, actor, command_id, event }
     }
 
-    /// Of a cluster whose conductor came up in minute 10, and whose newest event is of `now`.
+    /// A state whose conductor registered at minute 10, and whose newest event is at `now`.
     fn state(now: Timestamp) -> State {
         let registration = Box::new(Registration {
             incarnation: Incarnation::new(Uuid::nil()),
@@ -124,39 +125,42 @@ mod tests {
         ])
     }
 
-    /// What the conductor says at a time by its clock: since when it has events to publish.
-    fn said(at: u64, unpublished_since: Option<u64>) -> Heard<String, v1::ConductorCondition> {
+    /// A conductor's report of its backlog, with both times in minutes on its own clock.
+    fn said(
+        at: u64,
+        unpublished_since: Option<u64>,
+    ) -> HeartbeatCache<String, v1::ConductorCondition> {
         let condition = v1::ConductorCondition {
             unpublished_since: unpublished_since.map(|since| time::to_proto(minute(since))),
             said_at: Some(time::to_proto(minute(at))),
             ..Default::default()
         };
-        let mut conditions = Heard::default();
+        let mut conditions = HeartbeatCache::default();
         conditions.note([("c".to_owned(), condition)], Instant::now());
         conditions
     }
 
     #[test]
-    fn events_are_known_to_be_published_up_to_where_conductors_have_caught_up() {
+    fn published_until_follows_the_conductors_backlog() {
         let state = state(minute(10));
         let until = |conditions| published_until(&state, &conditions, minute(99));
         assert_eq!(until(said(99, None)), Some(minute(98)));
         assert_eq!(until(said(99, Some(50))), Some(minute(49)));
         assert_eq!(until(said(99, Some(10))), None, "it has never caught up");
         assert_eq!(until(said(11, None)), None, "it may not have looked yet");
-        assert_eq!(until(Heard::default()), None, "it is silent");
+        assert_eq!(until(HeartbeatCache::default()), None, "it is silent");
         assert_eq!(published_until(&State::default(), &said(99, None), minute(99)), None);
     }
 
     #[test]
-    fn one_clock_that_is_ahead_makes_nothing_old() {
+    fn retention_ignores_one_clock_that_is_ahead() {
         let retention = Duration::from_secs(60 * 20);
         for (history, conductor, own) in [(99, 100, 9000), (9000, 100, 100), (99, 9000, 100)] {
             let (state, conditions) = (state(minute(history)), said(conductor, None));
             let from = wanted_from(&state, &conditions, minute(own), retention);
             assert_eq!(from, Some(minute(79)), "{history} {conductor} {own}");
         }
-        // For forty minutes it has not published anything.
+        // The conductor has published nothing for forty minutes.
         let behind = said(9000, Some(8960));
         let from = wanted_from(&state(minute(99)), &behind, minute(100), retention);
         assert_eq!(from, Some(minute(39)));

@@ -53,7 +53,7 @@ pub(crate) async fn run(api: Arc<Api>) {
 }
 
 async fn until_quorum(api: &Api, is_present: bool) {
-    while health::of_use(&api.ledger.status()).is_ok() != is_present {
+    while health::check_serving(&api.ledger.status()).is_ok() != is_present {
         sleep(POLL_INTERVAL).await;
     }
 }

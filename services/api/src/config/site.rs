@@ -1,4 +1,5 @@
-//! The member's settings for deployments and cleaning. Their names and tables are those of `ironic.conf`.
+//! The member's settings for deployments and cleaning. Their names and tables are those of
+//! `ironic.conf`.
 
 use bessemer_domain::model::cleaning::CleaningPolicy;
 use bessemer_domain::model::node::{DeployInterface, ImageDownloadSource};
@@ -10,7 +11,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 pub struct AgentConfig {
     /// The download source of deployments that set none in the request or the node's `driver_info`.
     pub image_download_source: ImageDownloadSource,
-    /// Has no effect: the agent always streams an image to the disk, and writes its partition table only after verifying it.
+    /// Has no effect: the agent always streams an image to the disk, and writes its partition table
+    /// only after verifying it.
     pub stream_raw_images: bool,
 }
 

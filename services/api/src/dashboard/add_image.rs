@@ -1,4 +1,4 @@
-//! The form that has an image prepared.
+//! The form for preparing an image.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub(super) async fn form(State(dashboard): Shared) -> Html<String> {
     page(&dashboard, &Fields::default(), &html! {})
 }
 
-/// `POST /images/add`. A repeat joins the preparation that is under way.
+/// `POST /images/add`. A repeated request joins the running preparation.
 pub(super) async fn add(
     State(dashboard): Shared,
     Extension(who): Extension<Who>,

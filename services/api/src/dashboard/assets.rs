@@ -1,4 +1,4 @@
-//! The files that pages use, which are part of the program: the dashboard works without any other server.
+//! Static files, embedded in the binary so that the dashboard needs no other server.
 
 use std::sync::LazyLock;
 
@@ -18,7 +18,7 @@ struct Asset {
     content: &'static str,
 }
 
-/// The file with this name, and what it is.
+/// Embeds a file with its content type.
 macro_rules! asset {
     ($name:literal, $content_type:literal) => {
         Asset {
@@ -39,7 +39,7 @@ static ASSETS: [Asset; 7] = [
     asset!("icon.svg", "image/svg+xml"),
 ];
 
-/// Of all files together: a browser that has a page has the files that go with it, whichever member sent them.
+/// One digest over all files, so that a page gets matching files from any member.
 static VERSION: LazyLock<String> = LazyLock::new(|| {
     let mut hasher = Sha256::new();
     for asset in &ASSETS {
@@ -48,22 +48,21 @@ static VERSION: LazyLock<String> = LazyLock::new(|| {
     hex::encode(hasher.finalize())[..VERSION_DIGITS].to_owned()
 });
 
-/// Where a file is found; another URL once it is another file.
+/// A file's URL, which changes with the content.
 pub(super) fn url(name: &str) -> String {
     format!("/assets/{name}?v={}", *VERSION)
 }
 
-/// Which version of a file is asked for.
 #[derive(Debug, serde::Deserialize)]
-pub(super) struct Wanted {
+pub(super) struct AssetQuery {
     #[serde(default)]
     v: String,
 }
 
-pub(super) async fn serve(Path(name): Path<String>, Query(wanted): Query<Wanted>) -> Response {
+pub(super) async fn serve(Path(name): Path<String>, Query(wanted): Query<AssetQuery>) -> Response {
     match ASSETS.iter().find(|asset| asset.name == name) {
         Some(asset) => {
-            // A page of a member with another version may ask for its own files here.
+            // The page may come from a member of another version.
             let is_ours = wanted.v == *VERSION;
             let keep = if is_ours { "public, max-age=31536000, immutable" } else { "no-store" };
             let headers =

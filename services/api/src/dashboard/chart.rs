@@ -1,28 +1,28 @@
-//! Charts as SVG, drawn here: no script, no library, and nothing that the content policy forbids.
+//! Server-rendered SVG charts, which need no script and comply with the content security policy.
 
 use std::fmt::Write as _;
 
 use maud::{Markup, html};
 
-/// The drawing's own units; it is stretched to its place.
+/// In `viewBox` units; the chart is stretched to its container.
 const WIDTH: f64 = 1000.0;
 const HEIGHT: f64 = 100.0;
 
-/// Points that are drawn at most: more than a screen shows.
+/// A screen could not resolve more points.
 const POINTS_MAX: usize = 240;
 
-/// A named row of values, oldest first.
+/// A named series, oldest value first.
 #[derive(Debug)]
 pub(super) struct Line<'a> {
     pub(super) name: &'a str,
-    /// Its colour.
+    /// The CSS class that sets the colour.
     pub(super) class: &'a str,
     pub(super) values: Vec<f64>,
 }
 
-/// Areas on top of one another.
+/// A stacked area chart.
 pub(super) fn stacked(title: &str, note: &str, lines: &[Line<'_>]) -> Markup {
-    let values: Vec<_> = lines.iter().map(|line| thinned(&line.values)).collect();
+    let values: Vec<_> = lines.iter().map(|line| downsample(&line.values)).collect();
     let points = values.first().map_or(0, Vec::len);
     let sum_until =
         |line: usize, point: usize| -> f64 { values[..line].iter().map(|it| it[point]).sum() };
@@ -58,9 +58,9 @@ pub(super) fn strip(title: &str, shares: &[u8]) -> Markup {
     }
 }
 
-/// Lines beside one another.
+/// A line chart.
 pub(super) fn lines(title: &str, note: &str, unit: &str, lines: &[Line<'_>]) -> Markup {
-    let values: Vec<_> = lines.iter().map(|line| thinned(&line.values)).collect();
+    let values: Vec<_> = lines.iter().map(|line| downsample(&line.values)).collect();
     let top = values.iter().flatten().copied().fold(1.0, f64::max);
     let paths: Vec<_> = values
         .iter()
@@ -84,7 +84,7 @@ pub(super) fn lines(title: &str, note: &str, unit: &str, lines: &[Line<'_>]) -> 
 
 /// A bar for each value.
 pub(super) fn bars(title: &str, note: &str, line: &Line<'_>) -> Markup {
-    let values = thinned(&line.values);
+    let values = downsample(&line.values);
     let top = values.iter().copied().fold(1.0, f64::max);
     let width = WIDTH / values.len().max(1) as f64;
     figure(
@@ -120,8 +120,8 @@ fn figure(title: &str, note: &str, lines: &[Line<'_>], top: &str, drawing: &Mark
     }
 }
 
-/// The values, or the largest of each few when they are more than can be drawn.
-fn thinned(values: &[f64]) -> Vec<f64> {
+/// Downsamples to at most `POINTS_MAX` values, keeping the maximum of each bucket.
+fn downsample(values: &[f64]) -> Vec<f64> {
     let each = values.len().div_ceil(POINTS_MAX).max(1);
     values.chunks(each).map(|few| few.iter().copied().fold(0.0, f64::max)).collect()
 }
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn areas_lie_on_one_another_and_fill_the_height() {
+    fn stacks_areas_to_full_height() {
         let line = |class, values: &[f64]| Line { name: class, class, values: values.to_vec() };
         let lines = [line("active", &[1.0, 3.0]), line("idle", &[3.0, 1.0])];
         let drawn = stacked("Nodes", "", &lines).into_string();
@@ -165,18 +165,18 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_drawn_of_nothing() {
+    fn draws_nothing_for_empty_series() {
         let line = Line { name: "none", class: "idle", values: Vec::new() };
         assert!(!bars("Nothing", "", &line).into_string().contains("rect"));
         assert!(lines("Nothing", "", "ms", &[line]).into_string().contains("d=\"\""));
     }
 
     #[test]
-    fn a_peak_is_not_lost_between_points() {
+    fn downsampling_keeps_peaks() {
         let mut values = vec![0.0; POINTS_MAX * 3];
         values[100] = 9.0;
-        let thinned = thinned(&values);
-        assert_eq!(thinned.len(), POINTS_MAX);
-        assert!(thinned.contains(&9.0));
+        let points = downsample(&values);
+        assert_eq!(points.len(), POINTS_MAX);
+        assert!(points.contains(&9.0));
     }
 }

@@ -13,9 +13,9 @@ use maud::{Markup, html};
 
 use super::layout::{self, Page, Section, Tab, code, facts, text};
 use super::{Dashboard, Shared, live as stream};
-use crate::upstream::image_caches::Held;
+use crate::upstream::image_caches::CacheContents;
 
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_PERIOD: Duration = Duration::from_secs(2);
 
 /// `GET /cluster`
 pub(super) async fn page(State(dashboard): Shared) -> Html<String> {
@@ -32,7 +32,7 @@ pub(super) async fn live(State(dashboard): Shared) -> Response {
         let dashboard = Arc::clone(&shared);
         async move { sections(&dashboard).await }.boxed()
     };
-    stream::sections(&dashboard, LOOK_EVERY, Box::new(render))
+    stream::sections(&dashboard, POLL_PERIOD, Box::new(render))
 }
 
 async fn sections(dashboard: &Dashboard) -> Vec<Section> {
@@ -142,7 +142,7 @@ fn standing(conductor: &v1::Conductor) -> Markup {
     }
 }
 
-fn caches(caches: &[Held]) -> Markup {
+fn caches(caches: &[CacheContents]) -> Markup {
     html! {
         section.panel {
             h2 { "Image caches" }
@@ -186,7 +186,7 @@ fn versions(versions: &v1::Versions) -> Markup {
     }
 }
 
-/// Images that are the same are stored once.
+/// Identical images are stored once.
 fn stored_bytes(images: &[v1::Image]) -> u64 {
     let resolved = images.iter().filter_map(|image| image.resolved.as_ref());
     let by_id: std::collections::BTreeMap<_, _> =

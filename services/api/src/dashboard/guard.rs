@@ -1,7 +1,8 @@
-//! Keeps other sites' pages away from the dashboard, whoever is signed in to it.
+//! Protects the dashboard from cross-site requests.
 //!
-//! A foreign page can have a browser send requests here. It cannot read the answers, unless it was given this address by
-//! DNS: so only known hosts are answered. And it can send forms: so those must say that they come from here.
+//! Another site's page can make a browser send requests here. It could read the responses through
+//! DNS rebinding, so only known host names are served. It could submit forms, so those must be
+//! same-origin.
 
 use std::sync::Arc;
 
@@ -16,11 +17,11 @@ use super::Dashboard;
 use super::problem::Problem;
 use crate::http::origin::{is_own, unknown_host};
 
-/// Nothing but our own files, no inline script or style, and no frame around it.
+/// Allows only our own files, and no inline script, inline style or framing.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// Headers of every answer.
+/// Headers of every response.
 const HEADERS: [(HeaderName, &str); 5] = [
     (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -29,7 +30,7 @@ const HEADERS: [(HeaderName, &str); 5] = [
     (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
 ];
 
-/// Refuses what no page of ours sent, and gives every answer its headers.
+/// Rejects cross-site requests, and adds the security headers to every response.
 pub(super) async fn guard(
     State(dashboard): State<Arc<Dashboard>>,
     request: Request,
@@ -43,7 +44,7 @@ pub(super) async fn guard(
     for (name, value) in HEADERS {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
-    // What is shown is old in a moment; files that do not change say so themselves.
+    // Pages are stale at once. Immutable files set their own header.
     let no_store = HeaderValue::from_static("no-store");
     response.headers_mut().entry(header::CACHE_CONTROL).or_insert(no_store);
     response
@@ -68,7 +69,7 @@ fn refusal(hosts: &[String], method: &Method, headers: &HeaderMap) -> Option<Pro
         );
         return Some(Problem::new(StatusCode::MISDIRECTED_REQUEST, "UNKNOWN_HOST", message));
     }
-    // Every browser says where a form came from; who does not say is not believed.
+    // Every browser sends a form's origin, so a form without one is rejected.
     if method.is_safe() || is_own(headers) == Some(true) {
         return None;
     }
@@ -90,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn only_known_hosts_are_answered() {
+    fn rejects_unknown_hosts() {
         for host in ["127.0.0.1:6387", "[::1]:6387", "[::1]", "localhost", "metal.example.org"] {
             assert_eq!(status(&Method::GET, &[("host", host)]), None, "{host}");
         }
@@ -101,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_form_must_come_from_here() {
+    fn rejects_cross_site_forms() {
         let post = |headers: &[(&'static str, &str)]| {
             let host = [("host", "10.0.0.1:6387")];
             status(&Method::POST, &[&host, headers].concat())

@@ -1,4 +1,4 @@
-//! Images: what is prepared, in which cache, and what is being prepared.
+//! The page of prepared images, their caches, and running preparations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use tokio::time::Instant;
 use super::layout::{self, Page, Section, Tab, ago};
 use super::{Dashboard, Shared, live as stream};
 use crate::operations::progress;
-use crate::upstream::image_caches::{Held, is_same};
+use crate::upstream::image_caches::{CacheContents, is_same};
 
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_PERIOD: Duration = Duration::from_secs(2);
 
-/// An image, and where it is.
+/// An image and the caches that hold it.
 struct Line<'a> {
     image: &'a v1::Image,
     caches: Vec<&'a str>,
@@ -56,10 +56,10 @@ pub(super) async fn live(State(dashboard): Shared) -> Response {
         let dashboard = Arc::clone(&shared);
         async move { sections(&dashboard).await }.boxed()
     };
-    stream::sections(&dashboard, LOOK_EVERY, Box::new(render))
+    stream::sections(&dashboard, POLL_PERIOD, Box::new(render))
 }
 
-/// Names of prepared images, for who fills in a form; none when no cache answers.
+/// Names of prepared images, as suggestions in forms. Empty if no cache responds.
 pub(super) async fn prepared_names(dashboard: &Dashboard) -> Vec<String> {
     let held = dashboard.api.image_caches().held().await;
     let images = held.into_iter().filter_map(|cache| cache.images.ok()).flatten();
@@ -91,7 +91,7 @@ async fn sections(dashboard: &Dashboard) -> Vec<Section> {
 }
 
 /// Each image once, with the caches that have it; newest first.
-fn lines(held: &[Held]) -> Vec<Line<'_>> {
+fn lines(held: &[CacheContents]) -> Vec<Line<'_>> {
     let mut lines: Vec<Line<'_>> = Vec::new();
     for cache in held {
         for image in cache.images.iter().flatten() {
@@ -143,7 +143,7 @@ fn line(line: &Line<'_>, caches: usize) -> Markup {
     }
 }
 
-/// The images that nodes wait for, by their source. Whole messages of the nodes would be much to make for this.
+/// The images that nodes wait for, by source. Avoids the cost of building full node messages.
 fn in_preparation<'a>(
     dashboard: &Dashboard,
     state: &'a ClusterState,
@@ -159,7 +159,7 @@ fn in_preparation<'a>(
         let preparing = all.entry(image.map_or("", |image| image.source.as_str())).or_default();
         preparing.nodes += 1;
         let mut status = v1::NodeStatus::default();
-        // Not held for all nodes: heartbeats wait for it, and whoever makes a node's message.
+        // Lock for one node at a time: heartbeats and `node_message` need the lock too.
         let progress = dashboard
             .api
             .progress

@@ -1,4 +1,4 @@
-//! What all pages have in common: head, navigation, where this member stands, and the ways to show a value.
+//! The shared page layout: head, navigation, member status and value formatting.
 
 use bessemer_domain::Timestamp;
 use bessemer_domain::model::node::ProvisionState;
@@ -38,7 +38,7 @@ const TABS: [(Tab, &str, &str); 7] = [
 /// A part of a page that is replaced when it has changed.
 #[derive(Debug)]
 pub(super) struct Section {
-    /// Names it in the page.
+    /// Identifies the section within the page.
     pub(super) id: &'static str,
     pub(super) body: Markup,
 }
@@ -49,25 +49,23 @@ impl Section {
     }
 }
 
-/// A whole page.
 #[derive(Debug)]
 pub(super) struct Page<'a> {
     pub(super) tab: Tab,
     pub(super) title: &'a str,
-    /// Where its stream is; none when nothing on it changes.
+    /// The URL of the page's event stream; `None` for a static page.
     pub(super) live: Option<&'a str>,
-    /// Scripts beside those of all pages.
+    /// Scripts in addition to the common ones.
     pub(super) scripts: &'a [&'a str],
 }
 
 impl Page<'_> {
-    /// The page with these sections, below where the member stands.
+    /// Renders the sections below the member's status.
     pub(super) fn of(&self, api: &Api, sections: &[Section]) -> Markup {
         let main = html! { @for section in sections { (placed(section)) } };
         self.with(api, &main)
     }
 
-    /// The page with this content.
     pub(super) fn with(&self, api: &Api, main: &Markup) -> Markup {
         document(
             self.title,
@@ -91,7 +89,7 @@ impl Page<'_> {
     }
 }
 
-/// A page without navigation, for answers that need no member.
+/// A page without navigation, which needs no member state.
 pub(super) fn bare(title: &str, main: &Markup) -> Markup {
     document(title, &[], None, &html! { main #main { (main) } })
 }
@@ -107,7 +105,7 @@ fn document(title: &str, scripts: &[&str], live: Option<&str>, body: &Markup) ->
                 title { (title) " · Bessemer" }
                 link rel="icon" href=(assets::url("icon.svg")) type="image/svg+xml";
                 link rel="stylesheet" href=(assets::url("style.css"));
-                // Before anything is painted, or the page would flash.
+                // Must run before the first paint, or the page would flash.
                 script src=(assets::url("theme.js")) {}
                 script src=(assets::url("live.js")) defer {}
                 @for script in scripts { script src=(assets::url(script)) defer {} }
@@ -120,12 +118,11 @@ fn document(title: &str, scripts: &[&str], live: Option<&str>, body: &Markup) ->
     }
 }
 
-/// The section in its place.
 pub(super) fn placed(section: &Section) -> Markup {
     html! { div.section data-section=(section.id) { (section.body) } }
 }
 
-/// Which member made the page, and how old what it shows may be.
+/// Shows which member rendered the page, and how stale its state may be.
 pub(super) fn standing(api: &Api) -> Section {
     /// A busy member always has some entries that it has not applied yet.
     const IN_FLIGHT_MAX: u64 = 100;
@@ -143,7 +140,7 @@ pub(super) fn standing(api: &Api) -> Section {
         "standing",
         html! {
             div.standing title=(title) {
-                @if let Err(reason) = health::of_use(&status) {
+                @if let Err(reason) = health::check_serving(&status) {
                 span.chip.failed { "member " (status.member_id) ": " (reason) "; this may be old, and nothing can be changed" }
             } @else {
                     span.note { "member " (status.member_id) " " (role) }
@@ -155,13 +152,13 @@ pub(super) fn standing(api: &Api) -> Section {
     )
 }
 
-/// A number whose thousands can be told.
+/// A number with thousands separators.
 pub(super) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut grouped = String::new();
     for (place, digit) in digits.chars().enumerate() {
         if place > 0 && (digits.len() - place).is_multiple_of(3) {
-            // A narrow space that does not break.
+            // A narrow no-break space.
             grouped.push('\u{202f}');
         }
         grouped.push(digit);
@@ -179,17 +176,17 @@ pub(super) fn chip(phase: Phase, state: &str) -> Markup {
     html! { span class={ "chip " (phase.name()) } { span.mark aria-hidden="true" { (phase.mark()) } (state) } }
 }
 
-/// A point in time, told by how long it is from now; the script keeps that true.
+/// A past time, relative to now. The script keeps it current.
 pub(super) fn ago(at: Option<&ProtoTimestamp>) -> Markup {
     relative(at, "ago")
 }
 
-/// A point in time to come.
+/// A future time, relative to now.
 pub(super) fn until(at: Option<&ProtoTimestamp>) -> Markup {
     relative(at, "until")
 }
 
-/// How long something has lasted that began then.
+/// The time elapsed since `at`.
 pub(super) fn lasting(at: Option<&ProtoTimestamp>) -> Markup {
     relative(at, "for")
 }
@@ -200,18 +197,18 @@ fn relative(at: Option<&ProtoTimestamp>, kind: &str) -> Markup {
     html! { time datetime=(instant) title=(instant) data-relative=(kind) { (clock(&instant)) } }
 }
 
-/// A point in time as it is.
+/// An absolute time.
 pub(super) fn instant(at: Timestamp) -> Markup {
     let instant = quantity::instant(Some(&time::to_proto(at)));
     html! { time datetime=(instant) { (clock(&instant)) } }
 }
 
-/// `2026-11-21T05:20:00.123Z` without what a person does not read.
+/// Shortens `2026-11-21T05:20:00.123Z` to `2026-11-21 05:20:00`.
 fn clock(instant: &str) -> String {
     instant.split('.').next().unwrap_or(instant).trim_end_matches('Z').replace('T', " ")
 }
 
-/// A list of terms and what they are; terms without a value are left out.
+/// A description list that omits terms without a value.
 pub(super) fn facts(facts: Vec<(&str, Markup)>) -> Markup {
     html! {
         dl.facts {
@@ -274,14 +271,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn thousands_can_be_told() {
+    fn groups_thousands() {
         let spaced = |number| grouped(number).replace('\u{202f}', " ");
         assert_eq!([spaced(0), spaced(999), spaced(1000)], ["0", "999", "1 000"]);
         assert_eq!(spaced(1_234_567), "1 234 567");
     }
 
     #[test]
-    fn what_a_page_shows_is_text() {
+    fn escapes_page_content() {
         let shown = state_chip("<script>alert(1)</script>").into_string();
         assert!(!shown.contains("<script>"), "{shown}");
     }

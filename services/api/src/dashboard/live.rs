@@ -1,4 +1,4 @@
-//! What keeps a page true: a stream of server-sent events with the sections that have changed.
+//! Live updates: a stream of server-sent events with the sections that have changed.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -18,12 +18,13 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use super::Dashboard;
 use super::layout::{self, Section};
-use crate::operations::api::PERSONS_STREAM_LASTS;
+use crate::operations::api::USER_STREAM_LIFETIME;
 
-/// Makes the sections of a page as they are now.
+/// Renders a page's current sections.
 pub(super) type Render = Box<dyn FnMut() -> BoxFuture<'static, Vec<Section>> + Send>;
 
-/// Sections as they change, looked at every `period`. One that is slow to read is sent less often, never late.
+/// Renders the sections every `period`, and streams those that changed. A slow client gets fewer
+/// updates, not a backlog.
 pub(super) fn sections(dashboard: &Arc<Dashboard>, period: Duration, render: Render) -> Response {
     let mut looks = interval_at(Instant::now(), period);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -54,8 +55,8 @@ pub(super) fn event(name: &str, data: &serde_json::Value) -> Event {
     Event::default().event(name).data(data.to_string())
 }
 
-/// The stream as an answer; it ends when the member stops. Where people sign in it has the page ask for another one in time, for
-/// which they show again who they are.
+/// Wraps the stream in a response, which ends when the member stops. With sign-in, the page must
+/// reconnect periodically, so that the user is authenticated again.
 pub(super) fn answer(
     dashboard: &Arc<Dashboard>,
     events: impl Stream<Item = Event> + Send + 'static,
@@ -64,7 +65,7 @@ pub(super) fn answer(
     let mut events = events.boxed();
     if dashboard.api.transport.is_secure() {
         let renew = once(ready(event("renew", &serde_json::Value::Null)));
-        events = events.take_until(sleep(PERSONS_STREAM_LASTS)).chain(renew).boxed();
+        events = events.take_until(sleep(USER_STREAM_LIFETIME)).chain(renew).boxed();
     }
     let events = events.take_until(stopped).map(Ok::<_, Infallible>);
     Sse::new(events.boxed()).keep_alive(KeepAlive::default()).into_response()

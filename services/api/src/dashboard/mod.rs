@@ -1,9 +1,9 @@
-//! The dashboard: pages for people, served by this member from its own copy of the state.
+//! The web dashboard, served from this member's own copy of the state.
 //!
-//! Pages are made here, as HTML that can be read and used without scripts. Each is made of sections; a script replaces
-//! those that have changed, which the page's stream of server-sent events tells. A browser is only ever sent what it
-//! asks for next, so a slow one holds nothing up. What a form asks for goes the way of every other request. With TLS people
-//! sign in, as who they are to the API.
+//! Pages are server-rendered HTML and work without scripts. Each consists of sections, which a
+//! script replaces when server-sent events report a change. Streams advance only as the browser
+//! reads, so a slow browser blocks nothing. Forms call the same operations as other requests. With
+//! TLS, users sign in with their API identity.
 
 mod add_image;
 mod assets;
@@ -39,17 +39,16 @@ use self::samples::Samples;
 use crate::http::routes::{Route, routes, table};
 use crate::operations::api::Api;
 
-/// Largest form that is taken: a deployment with its user data.
+/// Large enough for a deployment with its user data.
 const FORM_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// What all pages are made from.
+/// The state that all handlers share.
 #[derive(Debug)]
 struct Dashboard {
     api: Arc<Api>,
     samples: Samples,
 }
 
-/// What handlers are given.
 type Shared = axum::extract::State<Arc<Dashboard>>;
 
 /// Serves the dashboard until the member stops.
@@ -109,7 +108,7 @@ fn routes() -> Vec<Route<Arc<Dashboard>>> {
         GET "/sign-in" Public => sign_in::form;
         POST "/sign-in" Public => sign_in::sign_in;
         GET "/sign-in/provider" Public => sign_in::provider::leave;
-        GET "/sign-in/provider/back" Public => sign_in::provider::come_back;
+        GET "/sign-in/provider/back" Public => sign_in::provider::finish_sign_in;
         POST "/sign-out" Public => sign_in::sign_out;
     }
 }

@@ -1,19 +1,19 @@
-//! Provision states, in the few kinds that an eye can tell apart.
+//! Groups the provision states into a few phases for display.
 
 use bessemer_domain::model::node::{Node, ProvisionState};
 
-/// What a state means to an operator. Each has a colour and, for who does not see it, a mark.
+/// A group of states. Each has a colour and, for colour-blind users, a symbol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
-    /// Not offered to anybody.
+    /// Not available for deployment.
     Idle,
-    /// Offered.
+    /// Available for deployment.
     Ready,
     /// Work is in progress.
     Busy,
     /// Holds a deployment.
     Active,
-    /// Waits for a person.
+    /// Needs an operator.
     Failed,
 }
 
@@ -58,7 +58,7 @@ impl Phase {
         if node.has_failed() { Self::Failed } else { Self::of(node.provision.state) }
     }
 
-    /// Its name, which is also that of its style.
+    /// The name, which is also the CSS class.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Idle => "idle",
@@ -69,7 +69,7 @@ impl Phase {
         }
     }
 
-    /// Tells it from the others without its colour.
+    /// A symbol that identifies the phase without colour.
     pub(super) const fn mark(self) -> &'static str {
         match self {
             Self::Idle => "·",

@@ -1,4 +1,4 @@
-//! Requests that are not answered with what was asked for: a page that says why.
+//! Error pages.
 
 use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use super::layout;
 use crate::upstream::RelayError;
 
-/// Why, for a person; its reason is the API's own.
+/// An error for display, with the API's reason code.
 #[derive(Debug)]
 pub(super) struct Problem {
     status: StatusCode,
@@ -35,7 +35,7 @@ impl Problem {
         &self.message
     }
 
-    /// For the top of the page on which it was asked for.
+    /// A banner for the page that sent the request.
     pub(super) fn notice(&self) -> Markup {
         html! {
             div.panel.problem role="alert" {

@@ -1,4 +1,4 @@
-//! Rollouts: how far each is, which of its nodes need a look, and what can be asked of it.
+//! The rollout pages: progress, nodes that need attention, and actions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,12 +19,12 @@ use super::{Dashboard, Shared, live as stream};
 use crate::operations::caller::Requester;
 use crate::operations::rollout::{find, newest_first};
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_PERIOD: Duration = Duration::from_secs(1);
 
-/// Nodes that are shown of one rollout: those at work and those that failed come first.
+/// The most nodes shown for one rollout. Failed and running ones come first.
 const SHOWN_MAX: usize = 300;
 
-/// What can be asked of a rollout, by its name in URLs and on the button.
+/// Each action's name in URLs, and its button label.
 const ACTIONS: [(&str, &str); 3] = [("pause", "Pause"), ("resume", "Resume"), ("abort", "Abort")];
 
 /// `GET /rollouts`
@@ -41,7 +41,7 @@ pub(super) async fn live(State(dashboard): Shared) -> Response {
         let dashboard = Arc::clone(&shared);
         async move { vec![list(&dashboard)] }.boxed()
     };
-    stream::sections(&dashboard, LOOK_EVERY, Box::new(render))
+    stream::sections(&dashboard, POLL_PERIOD, Box::new(render))
 }
 
 /// `GET /rollouts/{rollout}`
@@ -70,10 +70,11 @@ pub(super) async fn one_live(
         };
         std::future::ready(sections).boxed()
     });
-    Ok(stream::sections(&dashboard, LOOK_EVERY, render).into_response())
+    Ok(stream::sections(&dashboard, POLL_PERIOD, render).into_response())
 }
 
-/// `POST /rollouts/{rollout}/{action}`: does it, and leads back. What is refused is told there.
+/// `POST /rollouts/{rollout}/{action}`: runs the action and returns to the rollout's page, which
+/// shows any rejection.
 pub(super) async fn act(
     State(dashboard): Shared,
     Extension(who): Extension<Who>,
@@ -133,7 +134,7 @@ fn label(rollout: &v1::Rollout) -> String {
     if name.is_empty() { id } else { name }
 }
 
-/// What is put on the nodes.
+/// Describes the rollout's deployment.
 fn what(rollout: &v1::Rollout) -> String {
     let v1::RolloutSpec { verb, deployment, .. } = rollout.spec.clone().unwrap_or_default();
     let deployment = deployment.unwrap_or_default();
@@ -260,7 +261,7 @@ fn summary(rollout: &v1::Rollout, status: &v1::RolloutStatus) -> Markup {
 }
 
 fn nodes(status: &v1::RolloutStatus) -> Markup {
-    // Who looks at a rollout looks for what goes wrong.
+    // Failures first, because they need attention.
     let order = ["failed", "deploying", "checking", "skipped", "pending", "succeeded"];
     let mut nodes: Vec<_> = status.nodes.iter().collect();
     nodes.sort_by_key(|node| order.iter().position(|state| *state == node.state));

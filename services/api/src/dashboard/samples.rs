@@ -1,4 +1,4 @@
-//! How the fleet and the ledger fared over the last hour, as this member saw it. Soft state: gone with the process.
+//! This member's samples of the fleet and the ledger over the last hour, kept in memory only.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,10 +17,9 @@ use super::phase::Phase;
 /// How often a sample is taken.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// How many are kept: an hour.
+/// One hour of samples.
 const KEPT: usize = 720;
 
-/// One look.
 #[derive(Debug, Clone, Copy)]
 struct Sample {
     /// Nodes in each phase, in the order of [`Phase::ALL`].
@@ -54,7 +53,8 @@ pub(super) async fn run(dashboard: Arc<Dashboard>) {
     }
 }
 
-/// Counts the deployments that ended well after revision `seen`, and advances it. States alone would miss a node that has moved on.
+/// Counts the deployments that succeeded after revision `seen`, and advances it. Current states
+/// alone would miss a node that has since changed state.
 fn completed_after(dashboard: &Dashboard, seen: &mut Revision) -> u64 {
     let (ledger, mut count) = (&dashboard.api.ledger, 0);
     let tip = ledger.state().tip().revision;
@@ -106,7 +106,7 @@ impl Samples {
         self.lock().iter().map(value).collect()
     }
 
-    /// How long the samples go back, in words.
+    /// The period that the samples cover, formatted.
     fn span(&self) -> String {
         quantity::duration(EVERY * u32::try_from(self.lock().len()).unwrap_or(u32::MAX))
     }

@@ -1,4 +1,4 @@
-//! The nodes that wait, those first that have least time left: what for, and what to do.
+//! The page of waiting nodes, most urgent first, with the cause and advice for each.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use super::{Dashboard, Shared, live as stream};
 use crate::operations::api::now;
 use crate::operations::wait;
 
-/// Lines that are shown; whoever has more of them looks at their conductors first.
+/// With more waiting nodes than this, the operator should check the conductors first.
 const SHOWN_MAX: usize = 200;
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_PERIOD: Duration = Duration::from_secs(1);
 
 /// A node that waits.
 struct Line {
@@ -29,20 +29,20 @@ struct Line {
     label: String,
     state: String,
     wait: WaitingOn,
-    /// The part of its time that is over; none when nothing bounds the wait.
+    /// The elapsed fraction of the timeout; `None` if there is no deadline.
     used: Option<f64>,
     advice: &'static str,
     conductor: String,
 }
 
-/// How soon a person should look.
+/// How soon a wait needs attention.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
-    /// A person has it so.
+    /// An operator has put the node in maintenance.
     Maintenance,
-    /// Ends by itself; thousandths of its time that are over.
+    /// Has a deadline. Holds the elapsed thousandths of the timeout.
     Bounded(u32),
-    /// No deadline will ever move it on.
+    /// Has no deadline.
     Unbounded,
 }
 
@@ -56,12 +56,11 @@ impl Urgency {
     }
 }
 
-/// All that wait.
 struct Waiting {
-    /// Those with least time left.
+    /// The most urgent nodes.
     lines: Vec<Line>,
     total: usize,
-    /// How many are past half of their time.
+    /// The number of nodes past half of their timeout.
     late: usize,
 }
 
@@ -78,7 +77,7 @@ pub(super) async fn live(State(dashboard): Shared) -> Response {
         let dashboard = Arc::clone(&shared);
         async move { vec![board(&dashboard)] }.boxed()
     };
-    stream::sections(&dashboard, LOOK_EVERY, Box::new(render))
+    stream::sections(&dashboard, POLL_PERIOD, Box::new(render))
 }
 
 fn board(dashboard: &Dashboard) -> Section {
@@ -146,14 +145,14 @@ fn waiting(dashboard: &Dashboard, state: &ClusterState) -> Waiting {
     Waiting { lines: lines.collect(), total, late }
 }
 
-/// Its place in line, if its conductor has told one.
+/// The node's queue position, if its conductor has reported one.
 fn in_line(dashboard: &Dashboard, state: &ClusterState, node: &Node) -> Option<String> {
     let status = dashboard.api.node_message(state, node).status?;
     status.progress.as_ref()?.turn?;
     Some(status.waiting_on?.what)
 }
 
-/// What an operator looks at.
+/// Suggests what the operator should check.
 fn advice(state: &ClusterState, node: &Node) -> &'static str {
     if node.maintenance.is_some() {
         return "End its maintenance when the machine may be worked on again";
@@ -205,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nothing_bounds_comes_first_and_then_what_has_least_time_left() {
+    fn sorts_unbounded_waits_first_then_by_time_left() {
         use Urgency::{Bounded, Maintenance, Unbounded};
         let mut all = [Bounded(100), Maintenance, Bounded(900), Unbounded];
         all.sort_by_key(|urgency| Reverse(*urgency));

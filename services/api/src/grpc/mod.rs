@@ -1,4 +1,5 @@
-//! The gRPC front end. Every method calls the operation of the same name; the list comes from the `.proto` files.
+//! The gRPC front end. Every method calls the operation of the same name; the list comes from the
+//! `.proto` files.
 
 mod call;
 mod decoded_size;

@@ -1,28 +1,30 @@
-//! Where a request comes from, as browsers tell it: any site's page can have one sent here, in the name of who looks at it.
+//! Origin and host checks. Any site's page can make a browser send a request here on behalf of its
+//! user.
 
 use std::net::IpAddr;
 
 use axum::http::header::{HOST, ORIGIN};
 use axum::http::{HeaderMap, HeaderName, Uri};
 
-/// Whether no other site's page had a browser send this. None where nothing says who did, as with programs.
+/// Whether the request is same-origin. `None` if no header gives the origin, as with non-browser
+/// clients.
 pub(crate) fn is_own(headers: &HeaderMap) -> Option<bool> {
     if let Some(site) = text(headers, &HeaderName::from_static("sec-fetch-site")) {
-        // `none` is what a person did without a page.
+        // `none` means that the user navigated directly.
         return Some(matches!(site, "same-origin" | "none"));
     }
     let origin = text(headers, &ORIGIN)?.parse::<Uri>().ok();
-    // The scheme may be another one: a proxy in front of us may speak TLS.
+    // Ignore the scheme, because a reverse proxy may terminate TLS.
     let authority = origin.as_ref().and_then(Uri::authority).map(|it| it.as_str());
     Some(authority.is_some() && authority == text(headers, &HOST))
 }
 
-/// The host that a request is for, unless it is an address, `localhost` or one of `known`. A site can have its own name mean this
-/// computer by DNS: to browsers we are that site then, and its pages may read what is answered.
+/// The request's host, unless it is an IP address, `localhost` or in `known`. With DNS rebinding, a
+/// site points its own name at this server, and its pages can then read the responses.
 pub(crate) fn unknown_host<'a>(known: &[String], headers: &'a HeaderMap) -> Option<&'a str> {
-    // Every browser names one. Programs that speak HTTP/1.0 may not, such as the health checks of proxies.
+    // Every browser sends `Host`. HTTP/1.0 clients, such as proxies' health checks, may not.
     let host = host_of(headers.get(HOST)?.to_str().unwrap_or_default());
-    // No foreign page has an address as its host: only names can be made to mean another computer.
+    // Only names can be rebound, so an IP address is safe.
     let address = host.trim_start_matches('[').trim_end_matches(']');
     let is_known = address.parse::<IpAddr>().is_ok()
         || host.eq_ignore_ascii_case("localhost")
@@ -47,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_sites_are_told_from_ours_and_from_programs() {
+    fn distinguishes_cross_site_same_origin_and_non_browser_requests() {
         let told = |headers: &[(&'static str, &str)]| {
             let headers = headers.iter().chain(&[("host", "10.0.0.1:6380")]);
             let headers: HeaderMap = headers

@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use crate::operations::caller::Caller;
 use crate::operations::commit::Commits;
 use crate::operations::conductor::EncodedState;
-use crate::operations::heard::Heard;
+use crate::operations::heard::HeartbeatCache;
 use crate::operations::ledger_error;
 use crate::operations::progress;
 
@@ -53,32 +53,33 @@ pub(crate) struct Api {
     pub(crate) has_caught_up: AtomicBool,
     /// Whether a site that has replaced this one has had the time to stop it.
     pub(crate) has_awaited_notice: AtomicBool,
-    /// Where the step stands that a node is at.
-    pub(crate) progress: Mutex<Heard<NodeId, v1::Progress>>,
-    /// How conductors are, by their ids.
-    pub(crate) conditions: Arc<Mutex<Heard<String, v1::ConductorCondition>>>,
+    /// The progress of each node's current step.
+    pub(crate) progress: Mutex<HeartbeatCache<NodeId, v1::Progress>>,
+    /// The conductors' reported conditions, by id.
+    pub(crate) conditions: Arc<Mutex<HeartbeatCache<String, v1::ConductorCondition>>>,
     /// Requests of conductors to follow their shares.
     pub(crate) subscriptions: tokio::sync::mpsc::Sender<Subscription>,
-    /// What conductors are being sent to begin with. Locked while it is made.
+    /// The initial state that is being sent to conductors. Locked during encoding.
     pub(crate) encoded_state: Arc<tokio::sync::Mutex<Weak<EncodedState>>>,
     pub(crate) transport: Transport,
     pub(crate) stopping: CancellationToken,
 }
 
-/// How long a stream of events to a person lasts. Who they are is asked when it begins, and may not be true any more.
-pub(crate) const PERSONS_STREAM_LASTS: Duration = Duration::from_secs(60);
+/// The lifetime of a user's event stream. Credentials are checked only at its start, and may be
+/// revoked later.
+pub(crate) const USER_STREAM_LIFETIME: Duration = Duration::from_secs(60);
 
-/// A stream that a service answers with.
-pub(crate) type Answers<T> = BoxStream<'static, Result<T, Failure>>;
+/// A response stream.
+pub(crate) type ResponseStream<T> = BoxStream<'static, Result<T, Failure>>;
 
-/// How new a state must be.
+/// The consistency that a read requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Freshness {
-    /// As this member has it.
+    /// This member's local state.
     Any,
     /// No further behind than the configuration allows.
     Bounded,
-    /// Holding all that was acknowledged before the question.
+    /// Linearizable: includes every write acknowledged before the read.
     Latest,
 }
 
@@ -89,12 +90,13 @@ impl Freshness {
 }
 
 impl Api {
-    /// A state to keep, as fresh as asked for.
+    /// A snapshot of the state with the given freshness.
     pub(crate) async fn state(&self, freshness: Freshness) -> Result<State, Failure> {
         self.look(freshness, State::clone).await
     }
 
-    /// Looks at a state that is as fresh as asked for. Must be brief: no command is applied meanwhile.
+    /// Reads the state with the given freshness. `look` must be brief, because it blocks the
+    /// application of commands.
     pub(crate) async fn look<T>(
         &self,
         freshness: Freshness,
@@ -113,7 +115,7 @@ impl Api {
         Ok(self.ledger.look(look))
     }
 
-    /// Puts a command to the ledger. Once it returns, this member's state holds what the command did.
+    /// Submits a command to the ledger. On return, this member's state includes its effects.
     pub(crate) async fn submit(
         &self,
         caller: Caller,
@@ -175,7 +177,7 @@ impl Api {
         message
     }
 
-    /// The node as a message, with where its step stands.
+    /// The node as a message, with its step's progress.
     pub(crate) fn node_message(&self, state: &State, node: &Node) -> v1::Node {
         let mut message = bessemer_wire::node::to_proto(state, node);
         let Some(status) = &mut message.status else { return message };
@@ -194,11 +196,11 @@ impl Api {
         message
     }
 
-    /// The stream, until this member stops: then the caller is sent to another one.
+    /// Ends the stream when this member stops, with an error that makes the client fail over.
     pub(crate) fn until_stopped<T: Send + 'static>(
         &self,
         stream: impl Stream<Item = Result<T, Failure>> + Send + 'static,
-    ) -> Answers<T> {
+    ) -> ResponseStream<T> {
         stream
             .take_until(self.stopping.clone().cancelled_owned())
             .chain(once(std::future::ready(Err(Failure::Stopping))))
@@ -206,7 +208,7 @@ impl Api {
     }
 }
 
-/// The time that a command carries.
+/// The timestamp for a command.
 pub(crate) fn now() -> Timestamp {
     let since =
         bessemer_runtime::clock::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Requests for a node's BMC that change no state of the cluster. They are relayed to the node's conductor.
+//! Requests for a node's BMC that change no state of the cluster. They are relayed to the node's
+//! conductor.
 
 use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::{Invalid, State};

@@ -1,4 +1,4 @@
-//! Who asks, and which request it is: what makes a repeated mutation happen once.
+//! The identity of the caller and of the request, which makes mutations idempotent.
 
 use std::any::Any;
 use std::time::Duration;
@@ -17,30 +17,31 @@ use uuid::Uuid;
 
 use crate::operations::api::now;
 
-/// Who asks, and the identity of what is asked.
+/// A caller and the identity of its request.
 #[derive(Debug, Clone)]
 pub(crate) struct Caller {
     pub(crate) actor: String,
-    /// Whose nodes the caller is held to, by their owner or lessee.
+    /// Restricts the caller to the nodes that this project owns or leases.
     pub(crate) project: Option<String>,
     pub(crate) command_id: CommandId,
-    /// Tells two requests with one command id apart; 0 when the id was drawn here, so that nobody can repeat it.
+    /// Distinguishes two requests with one command id. 0 if the id was generated here, so that the
+    /// request cannot be retried.
     pub(crate) fingerprint: u64,
-    /// Of a request that says that it is a repeat.
+    /// Set if the request is marked as a retry.
     first_sent_at: Option<Timestamp>,
     /// The client's own span.
     pub(crate) span: Option<Trace>,
 }
 
 impl Caller {
-    /// Somebody who is held to no project, with a request that nobody repeats.
+    /// A caller without a project, whose request is never retried.
     pub(crate) fn once(actor: String) -> Self {
         let command_id = CommandId::new(Uuid::new_v4());
         Self { actor, project: None, command_id, fingerprint: 0, first_sent_at: None, span: None }
     }
 
-    /// Somebody with a request whose command id says what is asked, so that no other request has it. Empty: it is never
-    /// repeated.
+    /// A caller whose command id is derived from the request, and so is unique to it. An empty id
+    /// means that the request is never retried.
     pub(crate) fn of(who: &Who, command_id: &str) -> Result<Self, Invalid> {
         let once = Self { project: who.project().map(str::to_owned), ..Self::once(who.actor()) };
         if command_id.is_empty() {
@@ -49,7 +50,7 @@ impl Caller {
         Ok(Self { command_id: command_id.parse()?, fingerprint: 1, ..once })
     }
 
-    /// What it asks, as a command that is taken now.
+    /// Builds the command, with the current time.
     pub(crate) fn command(self, body: CommandBody) -> Command {
         let Self { actor, command_id: id, fingerprint, first_sent_at, .. } = self;
         Command { id, fingerprint, actor, at: now(), first_sent_at, body }
@@ -64,8 +65,8 @@ pub(crate) struct Requester {
     pub(crate) token: Option<SiteToken>,
     /// For a retry, the milliseconds since the first attempt, as the client wrote them.
     pub(crate) retry_delay: Option<String>,
-    /// The command id is derived from the request's content, so no fingerprint is needed. The message may then differ between
-    /// attempts, because it can depend on the state.
+    /// The command id is derived from the request's content, so no fingerprint is needed. The
+    /// message may then differ between attempts, because it can depend on the state.
     pub(crate) has_derived_id: bool,
     /// The client retries a refusal for ever, as Metal3 does. A well-formed deployment is then
     /// accepted as given, and fails before the machine is touched.
@@ -86,7 +87,8 @@ impl Requester {
         }
     }
 
-    /// Takes the command id out of a mutation. `operation` is part of the stored fingerprint, and must never change.
+    /// Takes the command id out of a mutation. `operation` is part of the stored fingerprint, and
+    /// must never change.
     pub(crate) fn identify<M: Mutation>(
         &self,
         operation: &'static str,
@@ -154,8 +156,9 @@ fn of_rollout(spec: &mut Option<v1::RolloutSpec>) -> Vec<&mut Struct> {
     spec.iter_mut().flat_map(|spec| of_deployment(&mut spec.deployment)).collect()
 }
 
-/// The same on every member and in every attempt: messages have no map whose order is left to chance. It is kept, and must tell
-/// nothing of secrets: two requests that differ in these alone are taken for one.
+/// Deterministic across members and attempts, because messages have no unordered maps. The
+/// fingerprint is stored, so it excludes secrets: requests that differ only in secrets count as the
+/// same.
 fn fingerprint<M: Mutation>(operation: &str, message: &M) -> u64 {
     let mut message = message.clone();
     secret_objects(&mut message).into_iter().for_each(hide_secrets);
@@ -165,7 +168,7 @@ fn fingerprint<M: Mutation>(operation: &str, message: &M) -> u64 {
     hasher.update(message.encode_to_vec());
     let digest: [u8; 32] = hasher.finalize().into();
     let (head, _) = digest.split_first_chunk().expect("a digest has 32 bytes");
-    // 0 is kept for requests that cannot be repeated.
+    // 0 is reserved for requests that cannot be retried.
     u64::from_le_bytes(*head).max(1)
 }
 
@@ -220,14 +223,14 @@ mod tests {
         identify(operation, request).unwrap().0.fingerprint
     }
 
-    /// Outcomes in the ledger carry it.
+    /// The ledger stores fingerprints with outcomes.
     #[test]
     fn fingerprint_is_the_released_one() {
         assert_eq!(fingerprint_of("manage_node", verb(ID, "a")), 5_374_143_387_944_182_141);
     }
 
     #[test]
-    fn a_repeat_has_the_same_fingerprint_and_anything_else_has_not() {
+    fn fingerprint_matches_only_for_a_retry() {
         let first = fingerprint_of("manage_node", verb(ID, "a"));
         assert_eq!(fingerprint_of("manage_node", verb(ID, "a")), first);
         assert_ne!(fingerprint_of("manage_node", verb(ID, "b")), first);
@@ -235,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn where_the_id_says_what_is_asked_nothing_else_counts() {
+    fn derived_command_id_skips_the_fingerprint() {
         let told = |node: &str| {
             let requester = Requester { has_derived_id: true, ..Requester::new(Who::Nobody) };
             requester.identify("manage_node", verb(ID, node)).unwrap().0.fingerprint
@@ -245,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fingerprint_tells_nothing_of_secrets() {
+    fn fingerprint_excludes_secrets() {
         let text = |text: &str| Value { kind: Some(Kind::StringValue(text.to_owned())) };
         let create = |address: &str, password: &str| {
             let within = Struct { fields: [("auth_token".to_owned(), text(password))].into() };
@@ -267,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_command_id_one_is_drawn_that_nobody_can_repeat() {
+    fn generates_missing_command_id() {
         let (one, _) = identify("manage_node", verb("", "a")).unwrap();
         let (other, _) = identify("manage_node", verb("", "a")).unwrap();
         assert_ne!(one.command_id, other.command_id);
@@ -275,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeat_says_in_milliseconds_how_late_it_is() {
+    fn parses_retry_delay_in_milliseconds() {
         let first_sent_at = |said: &str| {
             let requester =
                 Requester { retry_delay: Some(said.to_owned()), ..Requester::new(Who::Nobody) };

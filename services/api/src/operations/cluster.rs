@@ -12,7 +12,7 @@ use bessemer_wire::{Failure, conductor};
 use futures::StreamExt;
 use tokio::time::{Instant, sleep};
 
-use crate::operations::api::{Answers, Api};
+use crate::operations::api::{Api, ResponseStream};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::ledger_error;
 
@@ -21,7 +21,7 @@ use crate::operations::ledger_error;
 const NEW_LEADER_DELAY: Duration = Duration::from_millis(500);
 
 impl Api {
-    /// As this member sees it, so that it answers when there is no leader too.
+    /// Reports this member's local view, so that it works without a leader.
     #[expect(clippy::unused_async, reason = "every operation is async")]
     pub(crate) async fn get_status(
         &self,
@@ -180,13 +180,13 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::BackupRequest,
-    ) -> Result<Answers<v1::BackupResponse>, Failure> {
+    ) -> Result<ResponseStream<v1::BackupResponse>, Failure> {
         let backup = self.ledger.backup().await.map_err(ledger_error::reading)?;
         let slices = backup.ok_or(Failure::NoLeader)?.map(|slice| match slice {
             Ok(slice) => Ok(v1::BackupResponse { slice }),
             Err(error) => Err(ledger_error::loading(error)),
         });
-        // A member that stops cuts it off; the file shows that it is not whole.
+        // Shutdown truncates the stream, which is detectable in the file.
         let stopped = self.stopping.clone().cancelled_owned();
         Ok(slices.take_until(stopped).boxed())
     }
@@ -226,7 +226,7 @@ impl Api {
         Ok(v1::ChangeMembersResponse { changed, members: self.members().await })
     }
 
-    /// All conductors that ever registered, with what they said of themselves last.
+    /// All conductors that ever registered, with their last reported conditions.
     pub(crate) fn conductors(&self) -> Vec<v1::Conductor> {
         let mut conductors = conductor::all_to_proto(&self.ledger.state());
         let conditions = self.conditions.lock().expect("nothing panics while it holds the lock");

@@ -4,18 +4,16 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
-/// What became of a command.
+/// The outcome of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fate {
-    /// It happened.
+pub(crate) enum CommandOutcome {
     Accepted,
-    /// It was refused.
     Rejected,
-    /// It is not known: it could not be committed in time.
+    /// The commit did not complete in time, so the outcome is unknown.
     Failed,
 }
 
-impl Fate {
+impl CommandOutcome {
     const fn name(self) -> &'static str {
         match self {
             Self::Accepted => "accepted",
@@ -25,7 +23,6 @@ impl Fate {
     }
 }
 
-/// What is counted as commands pass.
 #[derive(Debug, Clone)]
 pub(crate) struct CommandMetrics {
     pub(crate) commands: Family<[(&'static str, &'static str); 2], Counter>,
@@ -34,14 +31,14 @@ pub(crate) struct CommandMetrics {
 
 impl Default for CommandMetrics {
     fn default() -> Self {
-        // From a flush of a fast disk to an election.
+        // The buckets range from a fast disk's flush to an election.
         let commit_seconds = Histogram::new(exponential_buckets(0.000_5, 2.0, 15));
         Self { commands: Family::default(), commit_seconds }
     }
 }
 
 impl CommandMetrics {
-    pub(crate) fn note(&self, kind: &'static str, fate: Fate) {
+    pub(crate) fn note(&self, kind: &'static str, fate: CommandOutcome) {
         self.commands.get_or_create(&[("kind", kind), ("outcome", fate.name())]).inc();
     }
 }

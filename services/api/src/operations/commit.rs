@@ -1,4 +1,4 @@
-//! How commands fare that this member puts to the ledger: how many, with what outcome, and how long they take.
+//! Proposes commands to the ledger, and records their count, outcome and latency.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -9,9 +9,9 @@ use bessemer_runtime::clock;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, timeout};
 
-use crate::operations::command_metrics::{CommandMetrics, Fate};
+use crate::operations::command_metrics::{CommandMetrics, CommandOutcome};
 
-/// Latencies that are kept until somebody looks at them.
+/// The most latencies buffered between two samples.
 const KEPT_MAX: usize = 10_000;
 
 /// A member that reaches the leader but no quorum must still accept commands.
@@ -26,7 +26,7 @@ fn limit_time(command: &mut Command, now: Timestamp) {
     }
 }
 
-/// The way of commands into the ledger.
+/// Proposes commands, and measures their commits.
 #[derive(Debug)]
 pub(crate) struct Commits {
     ledger: Ledger,
@@ -36,22 +36,19 @@ pub(crate) struct Commits {
     pub(crate) has_compared_clocks: SetOnce<()>,
 }
 
-/// What was committed since somebody looked.
+/// The commits since the last sample.
 #[derive(Debug, Default)]
 struct Committed {
     count: usize,
-    /// Of the first [`KEPT_MAX`].
+    /// Only the first [`KEPT_MAX`].
     latencies: Vec<Duration>,
 }
 
 /// How long commits took, from the proposal until this member had applied it.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Latency {
-    /// How many there were.
     pub(crate) count: usize,
-    /// Half of them took no longer.
     pub(crate) median: Duration,
-    /// 99 in 100 took no longer.
     pub(crate) p99: Duration,
 }
 
@@ -60,7 +57,7 @@ impl Commits {
         Self { ledger, metrics, committed: Mutex::default(), has_compared_clocks: SetOnce::new() }
     }
 
-    /// Puts commands to the ledger, all in one entry.
+    /// Proposes the commands as one log entry.
     pub(crate) async fn propose(
         &self,
         mut commands: Vec<Command>,
@@ -78,12 +75,18 @@ impl Commits {
                 let took = begun.elapsed();
                 self.metrics.commit_seconds.observe(took.as_secs_f64());
                 for (kind, outcome) in kinds.into_iter().zip(&proposed.outcomes) {
-                    let fate = if outcome.is_ok() { Fate::Accepted } else { Fate::Rejected };
+                    let fate = if outcome.is_ok() {
+                        CommandOutcome::Accepted
+                    } else {
+                        CommandOutcome::Rejected
+                    };
                     self.metrics.note(kind, fate);
                     self.committed().note(took);
                 }
             }
-            Err(_) => kinds.into_iter().for_each(|kind| self.metrics.note(kind, Fate::Failed)),
+            Err(_) => {
+                kinds.into_iter().for_each(|kind| self.metrics.note(kind, CommandOutcome::Failed))
+            }
         }
         proposed
     }
@@ -92,7 +95,7 @@ impl Commits {
         self.committed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The latency of what was committed since this was asked last.
+    /// The latency of the commits since the previous call.
     pub(crate) fn take_latency(&self) -> Latency {
         let committed = std::mem::take(&mut *self.committed());
         committed.latency()

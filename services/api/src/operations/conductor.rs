@@ -1,4 +1,4 @@
-//! What conductors ask: commands, heartbeats, a replica.
+//! The operations that conductors call: commands, heartbeats and replication.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
@@ -17,19 +17,20 @@ use prost::bytes::Bytes;
 use tokio::time::{Instant, interval, sleep_until};
 use tokio_stream::wrappers::IntervalStream;
 
-use crate::operations::api::{Answers, Api, Freshness};
+use crate::operations::api::{Api, Freshness, ResponseStream};
 use crate::operations::caller::Requester;
 use crate::operations::event::reached;
-use crate::operations::heard::Heard;
+use crate::operations::heard::HeartbeatCache;
 use crate::operations::ledger_error;
 
 /// A slice of the state: well below the limit of a message.
 const STATE_SLICE_BYTES: usize = 1024 * 1024;
 
-/// How often a conductor that follows is told that nothing happened; it gives up after three times that.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
+/// The keepalive interval of a replication stream. A conductor gives up after three intervals.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// With many conductors, the heartbeats of this period share one confirmation of leadership by the other members.
+/// With many conductors, the heartbeats of this period share one confirmation of leadership by the
+/// other members.
 const CONFIRMATION_PERIOD_MILLISECONDS: u128 = 100;
 
 /// So few conductors would seldom share a confirmation, and do not wait for one.
@@ -87,10 +88,10 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::ReplicateRequest,
-    ) -> Result<Answers<v1::ReplicateResponse>, Failure> {
+    ) -> Result<ResponseStream<v1::ReplicateResponse>, Failure> {
         let state = self.state(Freshness::Latest).await?;
         let after = reached("after_revision", request.after_revision, &state)?;
-        // A copy that is older than the events that are kept is made anew.
+        // A replica that is older than the retained events needs the full state.
         let is_new = after == Revision(0) || after < self.ledger.dropped().revision;
         let encoded = if is_new { Some(self.encoded(state).await?) } else { None };
         let after = encoded.as_ref().map_or(after, |encoded| encoded.revision);
@@ -111,7 +112,7 @@ fn next_confirmation() -> Instant {
     *START + Duration::from_millis(u64::try_from(end).unwrap_or_default())
 }
 
-/// The conductor that calls, where callers are asked who they are.
+/// The calling conductor, if callers are authenticated.
 fn conductor(who: &Who) -> Option<Identity> {
     match who {
         Who::Known(identity) => Some(identity.clone()),
@@ -120,8 +121,8 @@ fn conductor(who: &Who) -> Option<Identity> {
 }
 
 impl Api {
-    /// Whether a command is what a conductor is there for, and its own. People's commands come by other ways, where it is
-    /// seen whose they are.
+    /// Checks that a conductor may submit this command, and does so under its own name. Users'
+    /// commands go through other operations, which authenticate the user.
     fn check_job(&self, caller: &Identity, command: &Command) -> Result<(), Failure> {
         if command.actor != caller.actor() {
             return Err(self.denied(caller, &format!("a command by `{}`", command.actor)));
@@ -171,7 +172,7 @@ impl Api {
         refusal.into()
     }
 
-    /// Notes what a heartbeat says; false when the conductor must register first.
+    /// Records a heartbeat. Returns false if the conductor must register first.
     fn renew(
         &self,
         conductor: &ConductorId,
@@ -206,14 +207,14 @@ impl Api {
         true
     }
 
-    /// The state, encoded, or that which others are still being sent: conductors start together, and each copy may be hundreds of
-    /// megabytes. Whatever happened since follows as events.
+    /// Encodes the state, or shares an encoding that is still being sent: conductors start
+    /// together, and each copy may take hundreds of megabytes. Later changes follow as events.
     async fn encoded(&self, state: State) -> Result<Arc<EncodedState>, Failure> {
         let mut shared = Arc::clone(&self.encoded_state).lock_owned().await;
         if let Some(encoded) = shared.upgrade() {
             return Ok(encoded);
         }
-        // Off the runtime's threads. The lock goes with it: it is not begun again beside one whose caller has left.
+        // The blocking task owns the lock, so that no second encoding starts if the caller cancels.
         let encoding = tokio::task::spawn_blocking(move || {
             let revision = state.tip().revision;
             let bytes = Bytes::from(serde_json::to_vec(&state)?);
@@ -242,13 +243,14 @@ impl Api {
         self.ledger.catch_up().await.is_ok() && *leadership.borrow()
     }
 
-    /// Repeats a message for as long as this member follows a leader: a conductor that hears nothing leaves it.
+    /// Repeats a message while this member has a leader. A conductor that receives nothing fails
+    /// over.
     pub(super) fn keepalives<T: Clone + Send>(
         &self,
         message: T,
     ) -> impl futures::Stream<Item = Result<T, Failure>> + Send + use<T> {
         let ledger = self.ledger.clone();
-        IntervalStream::new(interval(SIGN_OF_LIFE)).filter_map(move |_| {
+        IntervalStream::new(interval(KEEPALIVE_INTERVAL)).filter_map(move |_| {
             std::future::ready(ledger.status().leader.map(|_| Ok(message.clone())))
         })
     }
@@ -284,14 +286,14 @@ fn decode(commands: &[Vec<u8>]) -> Result<Vec<Command>, Invalid> {
         .collect()
 }
 
-/// The state as conductors are sent it.
+/// The state, encoded for conductors.
 pub(crate) struct EncodedState {
     revision: Revision,
     bytes: Bytes,
 }
 
 impl EncodedState {
-    /// Its slices and their end. Others can share it until the last slice is taken.
+    /// The slices and an end marker. The encoding stays shared until the last slice is consumed.
     fn messages(self: Arc<Self>) -> impl Iterator<Item = v1::ReplicateResponse> {
         let end = Update::StateEnd(v1::StateEnd { revision: self.revision.0 });
         // Keeps `self` shared for as long as slices are taken.
@@ -308,10 +310,11 @@ pub(super) fn slices(bytes: Bytes) -> impl Iterator<Item = Bytes> {
     starts.map(move |start| bytes.slice(start..bytes.len().min(start + STATE_SLICE_BYTES)))
 }
 
-/// The highest feature level whose events every online conductor can read. One that has not been heard yet allows no raise.
+/// The highest feature level whose events every online conductor can read. A conductor that has not
+/// reported yet prevents a raise.
 pub(crate) fn level_of_conductors(
     state: &State,
-    conditions: &Heard<String, v1::ConductorCondition>,
+    conditions: &HeartbeatCache<String, v1::ConductorCondition>,
 ) -> FeatureLevel {
     /// The level of the release whose conductors report none.
     const UNREPORTED: u32 = 4;
@@ -340,7 +343,7 @@ mod tests {
 
     #[test]
     fn feature_level_waits_for_the_oldest_online_conductor() {
-        let (mut state, mut heard) = (State::default(), Heard::default());
+        let (mut state, mut heard) = (State::default(), HeartbeatCache::default());
         assert_eq!(level_of_conductors(&state, &heard), FeatureLevel::SUPPORTED);
         let registration = Box::new(Registration {
             incarnation: Incarnation::new(Uuid::nil()),

@@ -1,5 +1,5 @@
-//! Serial consoles: whoever may work with a node is brought to the conductor that drives it, and stays there for only as long as the
-//! node is theirs.
+//! Relays a serial console to the node's conductor, for as long as the caller has access to the
+//! node.
 
 use std::future::ready;
 use std::sync::{Arc, OnceLock};
@@ -10,7 +10,7 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::queries::access::Refusal;
 use bessemer_ledger::Ledger;
-use bessemer_proto::v1::console_request::Request as Asked;
+use bessemer_proto::v1::console_request::Request as ConsoleMessage;
 use bessemer_proto::v1::{ConsoleRequest, ConsoleResponse, OpenConsole};
 use bessemer_wire::{Failure, console};
 use futures::stream::{once, try_unfold};
@@ -25,8 +25,8 @@ use crate::operations::project;
 use crate::operations::reference::NodeReference;
 use crate::upstream::{RelayError, Relayed, conductors};
 
-/// How often it is looked whether the node is still the caller's.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How often the caller's access to the node is checked.
+const POLL_PERIOD: Duration = Duration::from_secs(1);
 
 impl Api {
     pub(crate) async fn open_console(
@@ -46,7 +46,7 @@ impl Api {
         let is_site_operator = who.project().is_none();
         let open =
             OpenConsole { node: node.to_string(), actor: who.actor(), is_site_operator, ..open };
-        let first = ConsoleRequest { request: Some(Asked::Open(open)) };
+        let first = ConsoleRequest { request: Some(ConsoleMessage::Open(open)) };
         let access = Arc::new(Access {
             ledger: self.ledger.clone(),
             node,
@@ -114,7 +114,7 @@ impl Access {
     }
 
     async fn lost(&self) -> Failure {
-        let mut checks = interval(LOOK_EVERY);
+        let mut checks = interval(POLL_PERIOD);
         while self.allows(|_, _, _| Ok(())) {
             checks.tick().await;
         }

@@ -1,4 +1,4 @@
-//! Machines that call without anybody having enrolled them: where that is wanted, they become nodes.
+//! Discovery: if enabled, enrolls unknown machines whose agent calls in.
 
 use bessemer_domain::model::ids::{NodeId, PortId};
 use bessemer_domain::model::node::{JsonMap, NodeSpec};
@@ -13,14 +13,16 @@ use uuid::Uuid;
 use crate::operations::api::Api;
 use crate::operations::caller::Caller;
 
-/// How history and the node itself say where it comes from.
+/// Marks discovered nodes, in their history and on the node.
 const ACTOR: &str = "discovery";
 
-/// Longest system UUID that is stored, in bytes: anybody can call, and some machines write theirs in ways of their own.
+/// The longest system UUID that is stored, in bytes. The call is unauthenticated, and some machines
+/// use nonstandard formats.
 const SYSTEM_UUID_BYTES_MAX: usize = 64;
 
 impl Api {
-    /// Enrols the machine that looked itself up in vain, in state `enroll`. Whether there may be a node for it now.
+    /// Creates a node in state `enroll` for a machine whose lookup failed. Returns whether a node
+    /// may now exist for it.
     pub(crate) async fn discover(
         &self,
         request: &LookupRequest,
@@ -61,7 +63,7 @@ impl Api {
                 tracing::info!(node.id = %node, ?addresses, "enrolled a discovered machine");
                 Ok(true)
             }
-            // Another member was asked at the same time.
+            // Another member enrolled the machine concurrently.
             Err(Failure::Rejected(Rejection::AlreadyExists { .. })) => Ok(true),
             Err(failure) => Err(failure),
         }

@@ -1,4 +1,4 @@
-//! The history: pages of it, and as it happens.
+//! Listing and watching events.
 
 pub(crate) mod filter;
 mod follow;
@@ -13,13 +13,13 @@ use prost::Message;
 use tokio::time::sleep;
 
 use self::filter::Filter;
-use crate::operations::api::{Answers, Api, Freshness, PERSONS_STREAM_LASTS};
+use crate::operations::api::{Api, Freshness, ResponseStream, USER_STREAM_LIFETIME};
 use crate::operations::caller::Requester;
 use crate::operations::project::ProjectEvents;
 use crate::operations::redaction::Clearance;
 use crate::operations::{ledger_error, page};
 
-/// Events after the given revision that are looked at for one page, whether they match or not: bounds the work of a call.
+/// The most events scanned for one page, matching or not. Bounds the work of a call.
 const SCANNED_MAX: usize = 10_000;
 
 impl Api {
@@ -27,7 +27,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::WatchRequest,
-    ) -> Result<Answers<v1::WatchResponse>, Failure> {
+    ) -> Result<ResponseStream<v1::WatchResponse>, Failure> {
         let who = &requester.who;
         let clearance = Clearance::of(who);
         let is_person = matches!(who, Who::Known(known) if known.role.is_of_a_person());
@@ -39,7 +39,7 @@ impl Api {
             Some(revision) => self.kept(reached("after_revision", revision, &state)?)?,
             None => state.tip().revision,
         };
-        // Sent at once, so that a watcher that is cut off before the first event knows where it began.
+        // Sent at once, so that a watcher that is disconnected before the first event can resume.
         let begin = v1::WatchResponse { events: Vec::new(), revision: after.0 };
         let found = match filter.subject().cloned() {
             Some(subject) => follow::of_subject(&self.ledger, subject, after)?,
@@ -54,11 +54,11 @@ impl Api {
             let events = clearance.events(events)?;
             Ok(v1::WatchResponse { events, revision: reached.0 })
         });
-        let responses = once(std::future::ready(Ok(begin))).chain(follow::sparing(events));
+        let responses = once(std::future::ready(Ok(begin))).chain(follow::throttle_empty(events));
         let mut responses = self.until_stopped(responses);
         if is_person {
-            // Clients go on with another stream, for which they show again who they are.
-            responses = responses.take_until(sleep(PERSONS_STREAM_LASTS)).boxed();
+            // The client resumes with a new stream, and is authenticated again.
+            responses = responses.take_until(sleep(USER_STREAM_LIFETIME)).boxed();
         }
         Ok(responses)
     }
@@ -80,7 +80,8 @@ impl Api {
         Ok(page)
     }
 
-    /// The same revision, unless this member has dropped events that follow it. From the beginning is from the first that it has.
+    /// Returns `after`, or fails if this member has deleted later events. Revision 0 starts at the
+    /// oldest retained event.
     fn kept(&self, after: Revision) -> Result<Revision, Failure> {
         let dropped = self.ledger.dropped().revision;
         if after == Revision(0) || after >= dropped {
@@ -145,7 +146,7 @@ impl Api {
     }
 }
 
-/// The revision in a field, which history must have reached.
+/// Validates that a field's revision is not beyond the tip.
 pub(crate) fn reached(field: &str, revision: u64, state: &State) -> Result<Revision, Failure> {
     let newest = state.tip().revision;
     if revision > newest.0 {

@@ -1,4 +1,4 @@
-//! What conductors say with their heartbeats: soft state, which the ledger need not know. Time is given, never read.
+//! An in-memory cache of what conductors report in heartbeats. Callers pass in the time.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -6,24 +6,24 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// What is older says nothing any more: conductors speak several times a second.
+/// Conductors report several times a second.
 const STALE_AFTER: Duration = Duration::from_secs(10);
 
-/// The newest that was said of each `K`.
+/// The latest reported value for each key.
 #[derive(Debug)]
-pub(crate) struct Heard<K, V> {
+pub(crate) struct HeartbeatCache<K, V> {
     entries: HashMap<K, (V, Instant)>,
     pruned_at: Option<Instant>,
 }
 
-impl<K, V> Default for Heard<K, V> {
+impl<K, V> Default for HeartbeatCache<K, V> {
     fn default() -> Self {
         Self { entries: HashMap::new(), pruned_at: None }
     }
 }
 
-impl<K: Eq + Hash, V> Heard<K, V> {
-    /// Notes what a heartbeat carried, and drops what is stale.
+impl<K: Eq + Hash, V> HeartbeatCache<K, V> {
+    /// Records a heartbeat's values, and prunes stale entries.
     pub(crate) fn note(&mut self, said: impl IntoIterator<Item = (K, V)>, at: Instant) {
         // Pruning with every heartbeat would cost conductors times entries.
         if self.pruned_at.is_none_or(|pruned_at| at.duration_since(pruned_at) >= STALE_AFTER) {
@@ -33,7 +33,7 @@ impl<K: Eq + Hash, V> Heard<K, V> {
         self.entries.extend(said.into_iter().map(|(of, value)| (of, (value, at))));
     }
 
-    /// What was said last, unless that is stale.
+    /// The latest value, unless it is stale.
     pub(crate) fn of(&self, of: &K, now: Instant) -> Option<&V> {
         let (value, heard) = self.entries.get(of)?;
         (now.duration_since(*heard) < STALE_AFTER).then_some(value)
@@ -45,8 +45,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_was_said_a_moment_ago_is_told() {
-        let (mut heard, start) = (Heard::default(), Instant::now());
+    fn returns_only_fresh_entries() {
+        let (mut heard, start) = (HeartbeatCache::default(), Instant::now());
         heard.note([("node", 7)], start);
         assert_eq!(heard.of(&"node", start), Some(&7));
         assert_eq!(heard.of(&"other", start), None);

@@ -1,4 +1,4 @@
-//! What the ledger's errors mean to a caller.
+//! Maps ledger errors to API failures.
 
 use bessemer_domain::Invalid;
 use bessemer_ledger::{

@@ -47,7 +47,7 @@ impl Cursor {
     }
 }
 
-type Answers = Vec<(String, Result<v1::ReadLogsResponse, Failure>)>;
+type LogResponses = Vec<(String, Result<v1::ReadLogsResponse, Failure>)>;
 
 impl Api {
     pub(crate) async fn get_node_logs(
@@ -106,7 +106,7 @@ impl Api {
         state: &State,
         request: &v1::ReadLogsRequest,
         cursor: &Cursor,
-    ) -> Answers {
+    ) -> LogResponses {
         let asked = state.conductors().filter(|it| it.online).map(|conductor| {
             let id = conductor.id.to_string();
             let mut request = request.clone();

@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
 
-/// Most addresses of a machine that are looked at.
+/// The most MAC addresses considered in a lookup.
 const ADDRESSES_MAX: usize = 256;
 
 /// A token is 32 random bytes in hexadecimal.
@@ -39,7 +39,8 @@ impl Api {
 }
 
 impl Api {
-    /// The node of a machine that calls, which is enrolled first where that is wanted, and the state that it was found in.
+    /// Finds the calling machine's node, enrolling it first if discovery is enabled. Also returns
+    /// the state that was searched.
     pub(crate) async fn node_of_machine(
         &self,
         request: &v1::LookupRequest,
@@ -74,7 +75,8 @@ impl Api {
         }
     }
 
-    /// Shows the conflict on the nodes concerned. Agents retry for ever, so it is proposed only while a node shows none.
+    /// Shows the conflict on the nodes concerned. Agents retry for ever, so it is proposed only
+    /// while a node shows none.
     async fn record_conflict(&self, state: &State, nodes: &[&Node], message: &str) {
         let nodes = nodes.iter().filter(|node| node.machine.lookup_conflict.is_none());
         let nodes: Vec<_> = nodes.map(|node| node.id).collect();
@@ -90,8 +92,8 @@ impl Api {
         }
     }
 
-    /// The token with which the agent speaks for the node. A token that the agent presents becomes the one that is
-    /// bound, so that a lookup whose answer was lost can be repeated; without one, it is drawn here.
+    /// Binds and returns the agent's token. A token that the agent presents is bound as is, so that
+    /// a lookup can be retried after a lost response. Otherwise one is generated.
     pub(crate) async fn bind(
         &self,
         state: &State,
@@ -107,7 +109,7 @@ impl Api {
         let body =
             CommandBody::BindAgent { node: node.id, token_digest: digest(&token), held_digest };
         let caller = Caller::once(format!("agent/{}", node.id));
-        // Agents that are not wanted ask again for ever: what would be rejected stays out of the log.
+        // Unexpected agents retry forever, so keep commands that would be rejected out of the log.
         state.check(&caller.clone().command(body.clone())).inspect_err(|rejection| {
             Contact::new(contacts::LOOKUP, None, &node.id.to_string(), &rejection.to_string())
                 .record();
@@ -156,7 +158,7 @@ impl Api {
 }
 
 fn evidence(request: &v1::LookupRequest) -> Result<Evidence, Invalid> {
-    // Other interfaces than Ethernet have addresses of other kinds.
+    // Skip the addresses of non-Ethernet interfaces.
     let given = request.mac_addresses.iter().take(ADDRESSES_MAX);
     let addresses: Vec<_> = given.filter_map(|address| address.parse().ok()).collect();
     let token = request.boot_token.split_once('.');
@@ -180,7 +182,7 @@ fn described(addresses: &[MacAddress], request: &v1::LookupRequest) -> String {
     parts.join(", ")
 }
 
-/// Where the conductor is reached that drives a node.
+/// The address of the node's conductor.
 pub(crate) fn conductor_address(state: &State, node: &Node) -> Result<String, Failure> {
     state
         .owner(node)

@@ -1,5 +1,6 @@
-//! The API's core: authorization within a project, validation and commit. An operation takes a [`caller::Requester`] and a typed
-//! request, and knows nothing of gRPC, HTTP or HTML. The front ends call it, and never each other.
+//! The API's core: authorization within a project, validation and commit. An operation takes a
+//! [`caller::Requester`] and a typed request, and knows nothing of gRPC, HTTP or HTML. The front
+//! ends call it, and never each other.
 
 pub(crate) mod allocation;
 pub(crate) mod api;

@@ -1,4 +1,4 @@
-//! Nodes: reading them, and putting commands about them to the ledger.
+//! Reads and mutations of nodes.
 
 mod accept;
 mod compare;
@@ -138,7 +138,7 @@ impl Api {
                     spec::check_destination(&request, &changes, current)?;
                     if changes.iter().any(is_of_driver) {
                         expected_version =
-                            Some(judged_version(known(state, node)?, request.version)?);
+                            Some(validated_version(known(state, node)?, request.version)?);
                     }
                 }
                 Ok(CommandBody::UpdateNode { node, expected_version, changes })
@@ -256,7 +256,7 @@ impl Api {
         requester: &Requester,
         mut request: v1::RescueNodeRequest,
     ) -> Result<v1::Node, Failure> {
-        // Taken out first: what a repeat is told by is kept, and must tell nothing of the password.
+        // Remove the password first: the fingerprint is stored, and must not depend on it.
         let password = std::mem::take(&mut request.rescue_password);
         let (caller, request) = requester.identify("rescue_node", request)?;
         let password_hash = rescue::hash(password).await?;
@@ -406,7 +406,7 @@ impl Api {
         self.confirm_site().await?;
         let (node, body) = self.create_command(request)?;
         let accepted = self.submit(caller, body).await?;
-        // A repeat is told of the node that the first attempt made.
+        // A retry returns the node that the first attempt created.
         Ok(match accepted.subject {
             Some(Subject::Node(first)) => first,
             Some(_) | None => node,
@@ -479,10 +479,10 @@ impl Api {
         self.node_with_operation(requester, node, Some(id))
     }
 
-    /// Puts a command about the node that `reference` means to the ledger, once for each command id.
+    /// Submits a command for the referenced node, at most once for each command id.
     ///
-    /// The ledger itself repeats the first outcome. It is looked up here too because a name may mean nothing, or
-    /// another node, once the command is done.
+    /// The ledger itself replays the first outcome. It is also looked up here, because after the
+    /// command a name may resolve to another node, or to none.
     async fn mutate(
         &self,
         caller: Caller,
@@ -491,7 +491,7 @@ impl Api {
         body: impl FnOnce(&State, NodeId) -> Result<CommandBody, Failure>,
     ) -> Result<NodeId, Failure> {
         let reference: NodeReference = reference.parse()?;
-        // What a name means, and whose a node is, counts as it is now.
+        // Name resolution and ownership checks need the latest state.
         let freshness = match reference {
             NodeReference::Id(_) if caller.project.is_none() => freshness,
             NodeReference::Id(_) | NodeReference::Name(_) => Freshness::Latest,
@@ -551,7 +551,7 @@ fn known(state: &State, node: NodeId) -> Result<&Node, Failure> {
     state.node(node).ok_or_else(|| Failure::not_found("node", &node.to_string()))
 }
 
-/// Whether a change is about how the BMC is reached, or its secrets.
+/// Whether a change affects the BMC's connection settings or secrets.
 const fn is_of_driver(change: &FieldChange) -> bool {
     matches!(
         change,
@@ -559,10 +559,10 @@ const fn is_of_driver(change: &FieldChange) -> bool {
     )
 }
 
-/// The version that a node must still have for changes that were judged by it as it is: no other change may come between.
-/// `version` is the one that the caller asks for; 0 stands for any.
-fn judged_version(node: &Node, version: u64) -> Result<u64, Rejection> {
-    // One that is still to come would be reached by just such a change.
+/// The expected version for changes that were validated against the current node, so that no other
+/// change can intervene. `version` is the caller's expected version, or 0 for any.
+fn validated_version(node: &Node, version: u64) -> Result<u64, Rejection> {
+    // A future version could only be reached by an intervening change.
     if version > node.version {
         return Err(Rejection::VersionConflict {
             node: node.label(),

@@ -16,7 +16,7 @@ use futures::stream::try_unfold;
 use tokio::time::{Instant, sleep, timeout_at};
 use uuid::Uuid;
 
-use crate::operations::api::{Answers, Api, Freshness, PERSONS_STREAM_LASTS};
+use crate::operations::api::{Api, Freshness, ResponseStream, USER_STREAM_LIFETIME};
 use crate::operations::caller::Requester;
 use crate::operations::node::history_id;
 use crate::operations::reference::NodeReference;
@@ -118,7 +118,7 @@ impl Api {
         self: &Arc<Self>,
         requester: &Requester,
         request: v1::WatchOperationsRequest,
-    ) -> Result<Answers<v1::WatchOperationsResponse>, Failure> {
+    ) -> Result<ResponseStream<v1::WatchOperationsResponse>, Failure> {
         let state = self.state(Freshness::Latest).await?;
         let filter = Filter::try_new(&requester.who, &state, request.filter.unwrap_or_default())?;
         let is_known = request.after_revision <= state.tip().revision.0
@@ -140,7 +140,7 @@ impl Api {
         let responses = self.until_stopped(responses);
         Ok(match requester.who {
             // Such a client authenticates again with its next stream.
-            Who::Known(_) => responses.take_until(sleep(PERSONS_STREAM_LASTS)).boxed(),
+            Who::Known(_) => responses.take_until(sleep(USER_STREAM_LIFETIME)).boxed(),
             _ => responses,
         })
     }

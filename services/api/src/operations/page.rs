@@ -1,4 +1,4 @@
-//! Pages of lists: how long, and where the next one begins.
+//! Pagination: page sizes and tokens.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -6,14 +6,14 @@ use bessemer_domain::{FeatureLevel, Invalid, State};
 use prost::Message;
 use uuid::Uuid;
 
-/// Most items of a page, and how many there are when the caller does not say.
+/// The maximum and the default page size.
 const SIZE_MAX: usize = 1000;
 const SIZE_DEFAULT: usize = 100;
 
-/// Bytes of a page, unless one item alone has more: gRPC's clients take 4 MiB where nobody has told them otherwise.
+/// A page's size limit, unless a single item exceeds it. gRPC clients accept 4 MiB by default.
 pub(crate) const BYTES_MAX: usize = 4_000_000;
 
-/// Items to put on a page for which the caller asked for `size`.
+/// The effective page size for a requested `size`.
 pub(crate) fn size(size: u32) -> usize {
     match usize::try_from(size) {
         Ok(0) => SIZE_DEFAULT,
@@ -32,8 +32,8 @@ pub(crate) fn after(token: &str) -> Result<Option<Uuid>, Invalid> {
     })
 }
 
-/// The first of `items`, each with its id: up to `size` of them, fewer when they are large. With the token for the next page; it is
-/// empty on the last one.
+/// Takes up to `size` items, or fewer if they are large. Also returns the next page's token, which
+/// is empty on the last page.
 fn fill<M: Message>(items: impl Iterator<Item = (Uuid, M)>, size: usize) -> (Vec<M>, String) {
     let (mut page, mut bytes, mut last) = (Vec::new(), 0, None);
     for (id, item) in items {
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn large_items_come_on_more_pages() {
+    fn splits_large_items_across_pages() {
         let items = |sizes: &[usize]| {
             let texts: Vec<_> = sizes.iter().map(|size| "x".repeat(*size)).collect();
             (1..).map(Uuid::from_u128).zip(texts)
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_token_is_refused() {
+    fn rejects_invalid_page_token() {
         for token in ["x", "!!!", "AAAA"] {
             assert_eq!(after(token).unwrap_err().field, "page_token");
         }

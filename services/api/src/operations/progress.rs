@@ -1,9 +1,9 @@
-//! Where steps stand.
+//! The progress of steps.
 
 use bessemer_domain::model::node::{PlanKind, StepStatus};
 use bessemer_proto::v1;
 
-/// Puts where the step stands into its node's status.
+/// Adds the step's progress to its node's status.
 pub(crate) fn tell(
     status: &mut v1::NodeStatus,
     kind: PlanKind,

@@ -1,5 +1,5 @@
-//! Relays the requests of ironic-python-agent to the conductor of its node. A member keeps nothing about an agent, so any
-//! member can take any request.
+//! Relays the requests of ironic-python-agent to the conductor of its node. A member keeps nothing
+//! about an agent, so any member can take any request.
 
 use bessemer_domain::Rejection;
 use bessemer_domain::model::ids::NodeId;
@@ -26,8 +26,8 @@ impl Api {
         Some(format!("{scheme}://{}:{}", own.address.rsplit_once(':')?.0, listen.port()))
     }
 
-    /// Takes the inventory that an agent sends at every boot. If its node is being inspected, the agent becomes the node's.
-    /// Returns the node and the agent's token.
+    /// Takes the inventory that an agent sends at every boot. If its node is being inspected, the
+    /// agent becomes the node's. Returns the node and the agent's token.
     pub(crate) async fn relay_inventory(
         &self,
         machine: &v1::LookupRequest,

@@ -1,4 +1,4 @@
-//! How callers say which node they mean.
+//! References to nodes in requests.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +8,7 @@ use bessemer_domain::model::node::Node;
 use bessemer_domain::{Invalid, State};
 use bessemer_wire::Failure;
 
-/// A node by what never changes, or by what does.
+/// A node's immutable id, or its current name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum NodeReference {
     Id(NodeId),
@@ -71,7 +71,7 @@ impl NodeReference {
     }
 }
 
-/// The identity for something new: as given, or drawn so that ids sort by their time.
+/// The id for a new resource: as given, or a generated UUID that sorts by time.
 pub(crate) fn new_id(given: &str) -> Result<uuid::Uuid, Invalid> {
     if given.is_empty() {
         return Ok(uuid::Uuid::now_v7());
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_and_names_are_told_apart() {
+    fn distinguishes_ids_from_names() {
         let id = "0192f1a6-0000-7000-8000-000000000001";
         assert_eq!(id.parse(), Ok(NodeReference::Id(id.parse().unwrap())));
         let name = NodeReference::Name(NodeName::try_new("rack-1.node_2").unwrap());

@@ -1,19 +1,19 @@
-//! Rescue passwords: hashed here, before anything of them is kept.
+//! Hashes rescue passwords before they are stored.
 
 use bessemer_domain::Invalid;
 use bessemer_wire::Failure;
 use sha_crypt::{Algorithm, Params, PasswordHasher, ShaCrypt};
 
-/// Rounds of SHA-512 crypt: four times what crypt(3) does by itself, some ten milliseconds.
+/// Rounds of SHA-512 crypt: four times the default of crypt(3), about ten milliseconds.
 const ROUNDS: u32 = 20_000;
 
-/// crypt(3) takes 16 characters of salt, which these are in its Base64.
+/// Encodes to the 16 Base64 characters of salt that crypt(3) takes.
 const SALT_BYTES: usize = 12;
 
-/// Longest password; nobody types more.
+/// Longer than any password that is typed.
 const PASSWORD_BYTES_MAX: usize = 255;
 
-/// The password as crypt(3) has it, by SHA-512.
+/// Hashes the password in the SHA-512 format of crypt(3).
 pub(crate) async fn hash(password: String) -> Result<String, Failure> {
     // The value is left out of errors: it is the password.
     let refuse = |reason: &str| Err(Invalid::new("rescue_password", "", reason).into());
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_hash_is_of_its_password_and_each_has_its_own_salt() {
+    async fn hashes_password_with_fresh_salt() {
         let first = hash("correct horse".to_owned()).await.unwrap();
         let second = hash("correct horse".to_owned()).await.unwrap();
         assert_ne!(first, second);
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_nobody_can_type_is_refused_without_being_repeated() {
+    async fn rejects_invalid_password_without_echoing_it() {
         for password in ["", "  ", "a\nb", &"x".repeat(256)] {
             let error = hash(password.to_owned()).await.unwrap_err().to_string();
             assert!(

@@ -1,4 +1,4 @@
-//! Resources that are what their callers say of them: how they are read and changed is the same for all kinds.
+//! Reads and edits that are common to all spec-only resources.
 
 use bessemer_domain::machine::Resources;
 use bessemer_domain::model::port::MacAddress;
@@ -13,16 +13,17 @@ use crate::operations::caller::Caller;
 use crate::operations::page;
 use crate::operations::reference::NodeReference;
 
-/// One kind of them: where they are, and how they are told.
+/// A kind of resource: its collection in the state, its command and its message.
 pub(crate) struct Kind<S: Spec, M> {
     pub(crate) all: fn(&State) -> &Resources<S>,
-    /// The command that is an edit of what is there now, if anything is.
+    /// Builds the command for an edit, given the current spec if there is one.
     pub(crate) command: fn(Option<&S>, Edit<S>) -> CommandBody,
     pub(crate) message: fn(&Resource<S>) -> M,
 }
 
 impl<S: Spec, M> Kind<S, M> {
-    /// Does what `edit` says by the newest state, and gives the resource as it is then.
+    /// Applies the edit that `edit` derives from the latest state, and returns the resulting
+    /// resource.
     pub(crate) async fn edited(
         &self,
         api: &Api,
@@ -33,13 +34,13 @@ impl<S: Spec, M> Kind<S, M> {
         self.committed(api, id)
     }
 
-    /// One that a command which this member has applied was about.
+    /// Reads a resource locally, after this member has applied a command.
     pub(crate) fn committed(&self, api: &Api, id: S::Id) -> Result<M, Failure> {
         let missing = || Failure::not_found(S::KIND, &id.to_string());
         api.ledger.look(|state| (self.all)(state).get(id).map(self.message).ok_or_else(missing))
     }
 
-    /// Does what `edit` says by the newest state. Gives the id of what was edited.
+    /// Applies the edit that `edit` derives from the latest state, and returns the resource's id.
     pub(crate) async fn edit(
         &self,
         api: &Api,
@@ -54,8 +55,8 @@ impl<S: Spec, M> Kind<S, M> {
         self.put(api, caller, command).await
     }
 
-    /// Puts the command that `meant` makes of the newest state, once: a repeat is about what the first attempt was about,
-    /// whatever names mean by now.
+    /// Submits the command that `meant` derives from the latest state. A retry returns the first
+    /// attempt's resource, even if names now resolve differently.
     pub(crate) async fn put(
         &self,
         api: &Api,
@@ -77,7 +78,7 @@ impl<S: Spec, M> Kind<S, M> {
         Ok(accepted.subject.and_then(|subject| subject.uuid()).map_or(id, S::Id::from))
     }
 
-    /// One by its UUID, or by what only it has.
+    /// Gets a resource by its UUID or a unique key.
     pub(crate) async fn get(
         &self,
         api: &Api,
@@ -113,7 +114,7 @@ impl<S: Spec, M> Kind<S, M> {
     }
 }
 
-/// One by its UUID, or by what only it has.
+/// Finds a resource by its UUID or a unique key.
 pub(crate) fn find<'a, S: Spec>(
     all: &'a Resources<S>,
     reference: &str,
@@ -128,7 +129,7 @@ pub(crate) fn find<'a, S: Spec>(
     found.ok_or_else(|| Failure::not_found(S::KIND, reference))
 }
 
-/// The version that a request asks for; 0 stands for any.
+/// A request's expected version; 0 means any.
 pub(crate) fn expected(version: u64) -> Option<u64> {
     Some(version).filter(|version| *version != 0)
 }

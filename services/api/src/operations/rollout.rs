@@ -1,4 +1,4 @@
-//! Rollouts: planned, begun, held, ended. What they do meanwhile is the ledger's.
+//! Plans, starts, pauses and aborts rollouts. The state machine advances them.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,8 @@ impl Api {
         request: v1::CreateRolloutRequest,
     ) -> Result<v1::OrderPreview, Failure> {
         let state = self.state(Freshness::Latest).await?;
-        let Asked { spec, nodes, terms, .. } = self.asked(requester, &state, &request).await?;
+        let RolloutRequest { spec, nodes, terms, .. } =
+            self.asked(requester, &state, &request).await?;
         let [node] = nodes[..] else {
             let count = nodes.len().to_string();
             return Err(Invalid::new("nodes", &count, "must name exactly one node").into());
@@ -71,7 +72,7 @@ impl Api {
         _requester: &Requester,
         request: v1::GetRolloutRequest,
     ) -> Result<v1::Rollout, Failure> {
-        // Thousands of nodes take their time: no command waits for them.
+        // Use a snapshot, so that converting thousands of nodes does not block commands.
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
         let found = find(&state, &request.rollout)?;
         Ok(rollout::whole_to_proto(&state, found))
@@ -172,8 +173,8 @@ fn allocated(state: &State, spec: &RolloutSpec, nodes: &[NodeId]) -> Option<Stri
     ))
 }
 
-/// A request as the core takes it.
-struct Asked {
+/// A rollout request in domain types.
+struct RolloutRequest {
     spec: RolloutSpec,
     nodes: Vec<NodeId>,
     image_bytes: Option<u64>,
@@ -188,7 +189,7 @@ impl Api {
         request: &v1::CreateRolloutRequest,
     ) -> Result<v1::Rollout, Failure> {
         let state = self.state(Freshness::Latest).await?;
-        let Asked { spec, nodes, image_bytes, terms } =
+        let RolloutRequest { spec, nodes, image_bytes, terms } =
             self.asked(requester, &state, request).await?;
         let plan = state.plan_rollout_with(&spec, &nodes, image_bytes, &terms)?;
         let mut kept = kept_by_rebuilds(&state, &spec, &plan.nodes, &terms);
@@ -196,7 +197,7 @@ impl Api {
         let id = RolloutId::new(new_id(&request.id)?);
         let planned = Rollout::new(id, spec, plan, caller.actor, now());
         let mut message = rollout::whole_to_proto(&state, &planned);
-        // It is none yet: it has no identity, and waits for nothing.
+        // A plan is not a rollout yet, so it has no id, state or wait.
         if let (Some(metadata), Some(status)) = (&mut message.metadata, &mut message.status) {
             metadata.id.clear();
             status.state.clear();
@@ -219,13 +220,13 @@ impl Api {
         if let Some(Subject::Rollout(first)) = first.transpose()?.and_then(|it| it.subject) {
             return Ok(first);
         }
-        let Asked { spec, nodes, image_bytes, terms } =
+        let RolloutRequest { spec, nodes, image_bytes, terms } =
             self.asked(requester, &state, request).await?;
         let spec = Box::new(spec);
         let body = CommandBody::CreateRollout { rollout: new, spec, nodes, image_bytes }
             .with_terms(terms, state.feature_level());
         let accepted = self.submit(caller, body).await?;
-        // A repeat is told of the rollout that the first attempt began.
+        // A retry returns the rollout that the first attempt started.
         Ok(match accepted.subject {
             Some(Subject::Rollout(first)) => first,
             Some(_) | None => new,
@@ -237,7 +238,7 @@ impl Api {
         requester: &Requester,
         state: &State,
         request: &v1::CreateRolloutRequest,
-    ) -> Result<Asked, Failure> {
+    ) -> Result<RolloutRequest, Failure> {
         if request.nodes.len() > NODES_MAX {
             let reason = format!("are more than {NODES_MAX}");
             return Err(Invalid::new("nodes", &request.nodes.len().to_string(), reason).into());
@@ -269,7 +270,7 @@ impl Api {
         if let Ok(plan) = state.plan_rollout_with(&spec, &nodes, image_bytes, &terms) {
             self.check_rollout(state, &spec, &plan.nodes, image.as_ref())?;
         }
-        Ok(Asked { spec, nodes, image_bytes, terms })
+        Ok(RolloutRequest { spec, nodes, image_bytes, terms })
     }
 
     /// Refuses a rollout that cannot succeed: a canary would fail, or every node would. Any other

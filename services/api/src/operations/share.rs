@@ -1,4 +1,5 @@
-//! Sends each conductor its share of the state, and the changes of it. One task serves all of them, so that an event is routed once.
+//! Sends each conductor its share of the state, and the changes of it. One task serves all of them,
+//! so that an event is routed once.
 
 use std::time::Duration;
 
@@ -18,11 +19,12 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::operations::api::{Answers, Api, Freshness};
+use crate::operations::api::{Api, Freshness, ResponseStream};
 use crate::operations::caller::Requester;
 use crate::operations::conductor::{as_stored, slices, unencoded};
 
-/// Changes that may wait for one conductor. A slower one is disconnected, and fetches its share again.
+/// Changes that may wait for one conductor. A slower one is disconnected, and fetches its share
+/// again.
 const CHANGES_QUEUED_MAX: usize = 8192;
 
 /// A member that is further behind than this sends whole shares instead of events.
@@ -37,7 +39,8 @@ const BATCH_BYTES: usize = 1 << 20;
 /// The longest that a conductor waits for a revision that changed nothing in its share.
 const REVISION_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The pause after a round, for each further conductor that it reached. It bounds the rate of messages.
+/// The pause after a round, for each further conductor that it reached. It bounds the rate of
+/// messages.
 const PAUSE_PER_CONDUCTOR: Duration = Duration::from_millis(2);
 
 /// The wait for a quorum, after which a node is looked up in this member's own state.
@@ -51,7 +54,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::FollowShareRequest,
-    ) -> Result<Answers<ShareUpdate>, Failure> {
+    ) -> Result<ResponseStream<ShareUpdate>, Failure> {
         let follower = Follower {
             conductor: ConductorId::try_new(&request.conductor_id)?,
             publishes: request.publishes,
@@ -167,7 +170,8 @@ pub(crate) async fn route(ledger: Ledger, mut subscriptions: mpsc::Receiver<Subs
 }
 
 impl Router {
-    /// Sends the changes up to the ledger's state. Returns the number of conductors whose share changed.
+    /// Sends the changes up to the ledger's state. Returns the number of conductors whose share
+    /// changed.
     async fn advance(&mut self, ledger: &Ledger) -> u32 {
         let before = std::mem::replace(&mut self.state, ledger.state());
         if self.subscribers.is_empty() {

@@ -129,7 +129,7 @@ pub(crate) fn find<'a>(
     found.ok_or_else(|| Failure::not_found("template", reference))
 }
 
-/// The steps of a runbook that is to be done on a node.
+/// The steps of a runbook that is to run on a node.
 pub(crate) fn steps_of_runbook(
     state: &State,
     project: Option<&str>,
@@ -157,8 +157,8 @@ pub(crate) fn steps_of_runbook(
     Ok(runbook.steps.clone())
 }
 
-/// Adds the steps of the deploy templates that a deployment's traits mean: those of the request, or else of the node's
-/// allocation.
+/// Adds the steps of the deploy templates that the traits select: the request's traits, or else
+/// those of the node's allocation.
 pub(crate) fn add_template_steps(
     state: &State,
     node: NodeId,
@@ -180,7 +180,8 @@ pub(crate) fn add_template_steps(
     add_steps_of(state, &of_allocation().unwrap_or_default(), spec)
 }
 
-/// Refuses a trait that would select nothing and that the node does not have: most likely it is misspelt.
+/// Refuses a trait that would select nothing and that the node does not have: most likely it is
+/// misspelt.
 fn check_known(state: &State, node: NodeId, traits: &[String]) -> Result<(), Invalid> {
     for text in traits {
         let name: Trait = text.parse().map_err(|invalid: Invalid| invalid.under("deployment"))?;
@@ -193,7 +194,7 @@ fn check_known(state: &State, node: NodeId, traits: &[String]) -> Result<(), Inv
     Ok(())
 }
 
-/// The same for the traits of the request alone.
+/// Adds the template steps for the request's traits only.
 pub(crate) fn add_steps_of_traits(
     state: &State,
     traits: &[String],

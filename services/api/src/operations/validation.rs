@@ -1,5 +1,5 @@
-//! What a node lacks for what may be asked of it, interface by interface, as far as that is known without touching the machine.
-//! Told alike by the gRPC API and by Ironic's.
+//! Validates each interface of a node without contacting the machine. Shared by the gRPC and REST
+//! APIs.
 
 use std::collections::HashSet;
 
@@ -21,12 +21,12 @@ use crate::operations::deployment::pipeline::{Checked, Purpose};
 
 use crate::operations::instance_info::{described_deployment, describes_deployment};
 
-/// An interface, and why it would not do its work.
+/// An interface and its validation result.
 pub(crate) type Verdict = (&'static str, Result<(), String>);
 
 impl Api {
-    /// Of every interface that has work to do. The deployment is the one that is given, else that of `instance_info`, else the
-    /// one that the node holds.
+    /// Validates every applicable interface. Uses the given deployment, else that of
+    /// `instance_info`, else the node's current one.
     pub(crate) async fn verdicts(
         &self,
         requester: &Requester,
@@ -79,7 +79,8 @@ impl Api {
         verdicts
     }
 
-    /// The faults in a node's settings. Unlike [`Self::verdicts`], nothing that is merely still to be done.
+    /// The errors in a node's settings. Unlike [`Self::verdicts`], ignores setup that is merely
+    /// incomplete.
     pub(crate) fn problems(&self, state: &State, node: &Node) -> Vec<String> {
         let described = describes_deployment(node).then(|| described_deployment(node));
         let deploy = described.map(|given| {
@@ -147,7 +148,8 @@ fn check_accepted(node: &Node, spec: &DeploymentSpec) -> Result<(), String> {
     node.check_deployment(spec).map_err(|invalid| invalid.under("deployment").to_string())
 }
 
-/// The node's own boot settings, disk policy and root device hints, unless a given deployment has hints instead.
+/// The node's own boot settings, disk policy and root device hints, unless a given deployment has
+/// hints instead.
 fn settings(node: &Node, given: Option<&v1::DeploymentSpec>) -> Result<(), String> {
     let has_own_hints = given.is_some_and(|given| !given.root_device.is_empty());
     let deployment = if has_own_hints { Ok(()) } else { readiness::check_deployment(node, None) };
@@ -162,7 +164,7 @@ fn own_bmc(state: &State, node: &Node) -> Result<(), String> {
     check_bmc(state, node).map_err(|problem| problem.message)
 }
 
-/// Whether there is anybody to do it.
+/// Checks that an online conductor can drive the node.
 fn driven(state: &State, node: &Node) -> Result<(), String> {
     match state.owner(node) {
         Some(_) => Ok(()),
@@ -185,7 +187,8 @@ fn requested(
     }
 }
 
-/// Only Glance knows whether one of its images takes a partition layout, and a list of all nodes does not ask it.
+/// Only Glance knows whether one of its images takes a partition layout, and a list of all nodes
+/// does not ask it.
 fn without_glance_layout(mut spec: v1::DeploymentSpec) -> v1::DeploymentSpec {
     if spec
         .image

@@ -1,9 +1,9 @@
-//! How much of the time that a wait may take is over.
+//! How close a wait is to its deadline.
 
 use bessemer_domain::Timestamp;
 use bessemer_domain::queries::effects::WaitingOn;
 
-/// The part of its time that a wait has used: 1 at its deadline. None when nothing bounds it.
+/// The elapsed fraction of the timeout: 1 at the deadline, and `None` without one.
 pub(crate) fn used(wait: &WaitingOn, now: Timestamp) -> Option<f64> {
     let until = wait.until?;
     let (gone, whole) = (now.since(wait.since), until.since(wait.since));
@@ -13,7 +13,7 @@ pub(crate) fn used(wait: &WaitingOn, now: Timestamp) -> Option<f64> {
     Some((gone.as_secs_f64() / whole.as_secs_f64()).min(1.0))
 }
 
-/// Whether more than half of its time is over, and the node should be looked at.
+/// Whether more than half of the timeout has elapsed.
 pub(crate) fn is_late(wait: &WaitingOn, now: Timestamp) -> bool {
     used(wait, now).is_some_and(|used| used > 0.5)
 }
@@ -32,7 +32,7 @@ mod tests {
         assert_eq!(used(&wait(Some(at(300))), at(1000)), Some(1.0));
         assert_eq!(used(&wait(Some(at(100))), at(100)), Some(1.0));
         assert_eq!(used(&wait(None), at(1000)), None);
-        // Clocks differ.
+        // Clock skew.
         assert_eq!(used(&wait(Some(at(300))), at(50)), Some(0.0));
     }
 }

@@ -1,4 +1,4 @@
-//! What ironic-python-agent asks of Ironic's API: which node it is on, that it is heard, and that its inventory is taken.
+//! The endpoints for ironic-python-agent: lookup, heartbeat and inspection data.
 
 use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
@@ -12,7 +12,7 @@ use bessemer_wire::Failure;
 use bessemer_wire::python_agent::node_json;
 use serde_json::{Value, json};
 
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::body::Body;
 use super::fault::Fault;
 use super::node::inventory;
@@ -21,7 +21,8 @@ use super::value::Fields;
 use super::{Shared, answer};
 use crate::operations::python_agent::without_name;
 
-/// The agent's heartbeat timeout. It bounds how long a new conductor waits for the agent after a takeover.
+/// The agent's heartbeat timeout. It bounds how long a new conductor waits for the agent after a
+/// takeover.
 const HEARTBEAT_SECONDS: u32 = 30;
 
 /// Tells the agent to keep the token that it has.
@@ -29,13 +30,13 @@ const MASKED_TOKEN: &str = "******";
 
 const HEARTBEAT_SINCE: u16 = 22;
 
-/// The version of the API from which an inventory is answered as a lookup is.
+/// The microversion from which an inventory gets the same response as a lookup.
 const WELCOME_AFTER_INSPECTION_SINCE: u16 = 84;
 
-/// `GET /v1/lookup`: the machine's node, and the token by which its agent is known from now on.
+/// `GET /v1/lookup`: returns the machine's node and the agent's token.
 pub(super) async fn lookup(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
     let mut query = Query::new(pairs);
@@ -63,7 +64,7 @@ fn is_writing_image(rest: &Shared, node: NodeId) -> bool {
     })
 }
 
-/// A machine by the addresses that its agent has found, and by the node that its kernel's arguments name.
+/// Builds a lookup from the agent's MAC addresses and the node on its kernel command line.
 fn machine(
     rest: &Shared,
     mut mac_addresses: Vec<String>,
@@ -79,7 +80,7 @@ fn machine(
     Ok(v1::LookupRequest { mac_addresses, ..v1::LookupRequest::default() })
 }
 
-/// What the node's agent is told.
+/// The body of a lookup response.
 fn welcome(rest: &Shared, node: NodeId, token: &str) -> Value {
     let config = json!({
         "heartbeat_timeout": HEARTBEAT_SECONDS,
@@ -93,10 +94,11 @@ fn welcome(rest: &Shared, node: NodeId, token: &str) -> Value {
     json!({ "node": node, "config": config })
 }
 
-/// `POST /v1/continue_inspection`. ironic-python-agent names no version, and is answered as ironic-inspector did.
+/// `POST /v1/continue_inspection`. ironic-python-agent names no version, and is answered as
+/// ironic-inspector did.
 pub(super) async fn continue_inspection(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
     body: Body,
 ) -> Result<Response, Fault> {
@@ -125,7 +127,7 @@ pub(super) async fn continue_inspection(
 /// `POST /v1/heartbeat`, with the node in `node_ident`.
 pub(super) async fn heartbeat_in_body(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     body: Body,
 ) -> Result<StatusCode, Fault> {
     asked.version.has("heartbeats", HEARTBEAT_SINCE)?;

@@ -1,4 +1,4 @@
-//! Allocations: nodes for those who say what they need.
+//! `/v1/allocations`
 
 use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
@@ -13,14 +13,14 @@ use serde_json::{Map, Value, json};
 
 use super::Shared;
 use super::answer;
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::body::Body;
 use super::fault::Fault;
 use super::node::reference;
-use super::patch::{Patch, until_unrivalled};
+use super::patch::{Patch, retry_on_conflict};
 use super::query::Query;
 use super::resource::{Columns, Context, Field, Resource};
-use super::shown::{Shown, optional, text, texts};
+use super::shown::{FieldValue, optional, text, texts};
 use super::value::{self, Fields};
 use crate::operations::allocation::find;
 use crate::operations::api::Freshness;
@@ -30,42 +30,41 @@ const SINCE: u16 = 52;
 const UPDATE_SINCE: u16 = 57;
 const BACKFILL_SINCE: u16 = 58;
 
-/// Allocations.
 const ALLOCATION: Resource<Allocation> =
     Resource::new("allocations", FIELDS, |allocation| allocation.id.to_string());
 
 type F = Field<Allocation>;
 
 const FIELDS: &[F] = &[
-    F::new("uuid", SINCE, |it, _| Shown::Name(&it.id)).summary(),
+    F::new("uuid", SINCE, |it, _| FieldValue::Name(&it.id)).summary(),
     F::new("name", SINCE, |it, _| optional(it.spec.name.as_ref())).summary(),
     F::new("resource_class", SINCE, |it, _| text(&it.spec.resource_class)).summary(),
     F::new("state", SINCE, |it, _| it.outcome.as_str().into()).summary(),
     F::new("node_uuid", SINCE, |it, _| match &it.outcome {
-        AllocationOutcome::Active(node) => Shown::Name(node),
-        AllocationOutcome::Error(_) => Shown::Nothing,
+        AllocationOutcome::Active(node) => FieldValue::Name(node),
+        AllocationOutcome::Error(_) => FieldValue::Nothing,
     })
     .summary(),
     F::new("last_error", SINCE, |it, _| match &it.outcome {
-        AllocationOutcome::Active(_) => Shown::Nothing,
-        AllocationOutcome::Error(reason) => Shown::Text(reason),
+        AllocationOutcome::Active(_) => FieldValue::Nothing,
+        AllocationOutcome::Error(reason) => FieldValue::Text(reason),
     }),
     F::new("traits", SINCE, |it, _| texts(&it.spec.traits)).unsortable(),
     F::new("candidate_nodes", SINCE, |it, _| texts(&it.spec.candidate_nodes)).unsortable(),
     F::new("owner", 60, |it, _| text(&it.spec.owner)),
-    F::new("extra", SINCE, |it, _| Shown::Object(&it.spec.extra)).unsortable(),
-    F::new("created_at", SINCE, |it, _| Shown::At(it.created_at)),
+    F::new("extra", SINCE, |it, _| FieldValue::Object(&it.spec.extra)).unsortable(),
+    F::new("created_at", SINCE, |it, _| FieldValue::At(it.created_at)),
     F::new("updated_at", SINCE, |it, _| (it.version > 1).then_some(it.updated_at).into()),
 ];
 
-fn check(asked: &Asked) -> Result<(), Fault> {
+fn check(asked: &RequestContext) -> Result<(), Fault> {
     asked.require("allocations", SINCE)
 }
 
 /// `GET /v1/allocations`
 pub(super) async fn list(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
     check(&asked)?;
@@ -93,7 +92,7 @@ pub(super) async fn list(
 /// `GET /v1/allocations/{allocation}`
 pub(super) async fn show(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(allocation): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
@@ -108,7 +107,7 @@ pub(super) async fn show(
 /// `GET /v1/nodes/{node}/allocation`
 pub(super) async fn of_node(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
@@ -129,7 +128,11 @@ pub(super) async fn of_node(
 }
 
 /// `POST /v1/allocations`
-pub(super) async fn create(rest: Shared, asked: Asked, body: Body) -> Result<Response, Fault> {
+pub(super) async fn create(
+    rest: Shared,
+    asked: RequestContext,
+    body: Body,
+) -> Result<Response, Fault> {
     check(&asked)?;
     let mut message = described(&asked, &body)?;
     if let Some(spec) = message
@@ -153,7 +156,7 @@ pub(super) async fn create(rest: Shared, asked: Asked, body: Body) -> Result<Res
 /// `PATCH /v1/allocations/{allocation}`
 pub(super) async fn update(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(allocation): Path<String>,
     body: Body,
 ) -> Result<Response, Fault> {
@@ -165,13 +168,14 @@ pub(super) async fn update(
         return Err(Fault::bad_request(message));
     }
     let attempt = |part| update_once(&rest, &asked, &allocation, &patch, (&body.0, part));
-    committed(&rest, &asked, &until_unrivalled(attempt).await?, StatusCode::OK)
+    committed(&rest, &asked, &retry_on_conflict(attempt).await?, StatusCode::OK)
 }
 
-/// Patches the allocation as it is now, unless that was done before, and gives its id. `command` is what the command's is made of.
+/// Patches the current allocation, unless this is a retry, and returns its id. The command id is
+/// derived from `command`.
 async fn update_once(
     rest: &Shared,
-    asked: &Asked,
+    asked: &RequestContext,
     allocation: &str,
     patch: &Patch,
     command: (&[u8], String),
@@ -200,7 +204,7 @@ async fn update_once(
 /// The allocation after a command that this member has applied.
 fn committed(
     rest: &Shared,
-    asked: &Asked,
+    asked: &RequestContext,
     id: &str,
     status: StatusCode,
 ) -> Result<Response, Fault> {
@@ -213,7 +217,7 @@ fn committed(
 /// `DELETE /v1/allocations/{allocation}`
 pub(super) async fn delete(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(allocation): Path<String>,
 ) -> Result<StatusCode, Fault> {
     check(&asked)?;
@@ -226,7 +230,7 @@ pub(super) async fn delete(
 /// `DELETE /v1/nodes/{node}/allocation`
 pub(super) async fn delete_of_node(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
 ) -> Result<StatusCode, Fault> {
     asked.version.has("allocations", SINCE)?;
@@ -246,7 +250,7 @@ pub(super) async fn delete_of_node(
 }
 
 /// The allocation that a body describes.
-fn described(asked: &Asked, body: &Body) -> Result<v1::CreateAllocationRequest, Fault> {
+fn described(asked: &RequestContext, body: &Body) -> Result<v1::CreateAllocationRequest, Fault> {
     let mut message = v1::CreateAllocationRequest {
         command_id: asked.command_id(&body.0, ""),
         ..v1::CreateAllocationRequest::default()
@@ -283,7 +287,7 @@ fn shown(
     allocation: &Allocation,
     columns: &Columns<Allocation>,
     state: &State,
-    asked: &Asked,
+    asked: &RequestContext,
 ) -> Response {
     ALLOCATION.answer(status, allocation, columns, &Context { state, asked })
 }

@@ -1,4 +1,4 @@
-//! Answers in JSON.
+//! JSON responses.
 
 use axum::Extension;
 use axum::body::Body;
@@ -13,23 +13,21 @@ use serde::Serialize;
 
 use crate::operations::redaction::{self, Clearance};
 
-/// 200, with this.
 pub(super) fn ok(body: &impl Serialize) -> Response {
     with(StatusCode::OK, body)
 }
 
-/// An answer with this.
 pub(super) fn with(status: StatusCode, body: &impl Serialize) -> Response {
     written(status, serde_json::to_string(body).expect("keys are texts"))
 }
 
-/// An answer whose body is JSON already.
+/// A response whose body is already serialized.
 pub(super) fn written(status: StatusCode, body: impl Into<Body>) -> Response {
     (status, [(CONTENT_TYPE, HeaderValue::from_static("application/json"))], body.into())
         .into_response()
 }
 
-/// Adds a header, unless the value cannot be one.
+/// Adds a header, unless the value is invalid.
 pub(super) fn set(response: &mut Response, name: HeaderName, value: &str) {
     if let Ok(value) = value.parse() {
         response.headers_mut().insert(name, value);

@@ -1,4 +1,4 @@
-//! What every request brings along: version, who asks, which request it is, and how the client reaches us.
+//! The context of every request: microversion, caller, request id and base URL.
 
 use std::sync::Arc;
 
@@ -21,14 +21,13 @@ use crate::operations::caller::{Caller, Requester};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
-/// The name space of command ids that are made of request ids.
+/// The namespace of command ids that are derived from request ids.
 const COMMAND_IDS: Uuid = Uuid::from_u128(0x8d1c_7a4e_52f0_4b6f_9c7e_0f3a_61d9_b2e5);
 
-/// What every request brings along.
 #[derive(Debug, Clone)]
-pub(super) struct Asked {
+pub(super) struct RequestContext {
     pub(super) version: Microversion,
-    /// Where the client reaches us: what links begin with.
+    /// The base URL of links.
     pub(super) base: String,
     pub(super) who: Who,
     method: Method,
@@ -38,7 +37,7 @@ pub(super) struct Asked {
     span: Option<Trace>,
 }
 
-impl FromRequestParts<Arc<Rest>> for Asked {
+impl FromRequestParts<Arc<Rest>> for RequestContext {
     type Rejection = Fault;
 
     async fn from_request_parts(parts: &mut Parts, rest: &Arc<Rest>) -> Result<Self, Fault> {
@@ -60,13 +59,14 @@ impl FromRequestParts<Arc<Rest>> for Asked {
     }
 }
 
-impl Asked {
-    /// Whose nodes the caller is held to, if to anybody's.
+impl RequestContext {
+    /// The project that the caller is restricted to, if any.
     pub(super) fn project(&self) -> Option<&str> {
         self.who.project()
     }
 
-    /// Refuses a resource below its version as Ironic does for its newer ones: reads with 404, and writes with 405.
+    /// Refuses a resource below its version as Ironic does for its newer ones: reads with 404, and
+    /// writes with 405.
     pub(super) fn require(&self, what: &str, since: u16) -> Result<(), Fault> {
         let refused = self.version.has(what, since);
         if self.method.is_safe() {
@@ -86,8 +86,8 @@ impl Asked {
         }
     }
 
-    /// The id of the command that this request is: the same for a request that is repeated with the same request id.
-    /// Empty without one. `part` tells several commands of one request apart.
+    /// Derives the command id, which is the same for a retry with the same request id, and empty
+    /// without a request id. `part` distinguishes several commands of one request.
     pub(super) fn command_id(&self, body: &[u8], part: &str) -> String {
         let Some(id) = &self.request_id else { return String::new() };
         let mut digest = Sha256::new();
@@ -99,16 +99,16 @@ impl Asked {
         Uuid::new_v5(&COMMAND_IDS, &digest.finalize()).to_string()
     }
 
-    /// Whoever asks, with the command that this request is, or a `part` of it.
+    /// The caller, with the command id of this request or of a `part` of it.
     pub(super) fn caller(&self, body: &[u8], part: &str) -> Result<Caller, Fault> {
         Ok(Caller::of(&self.who, &self.command_id(body, part))?)
     }
 
-    /// What that command did, if this is a repeat: to be asked before anything is made of a state that has changed since. `state`
-    /// is the one in place; a copy would have to look through all outcomes.
+    /// The first attempt's outcome, if this is a retry. Call it before using the state, which may
+    /// have changed since. `state` should be the live state; a copy would scan all outcomes.
     ///
     /// # Errors
-    /// What the first attempt was told, if it was refused.
+    /// The first attempt's rejection.
     pub(super) fn first_outcome(
         &self,
         state: &State,
@@ -155,8 +155,8 @@ fn if_match(header: Option<&str>) -> Result<Option<u64>, Fault> {
 mod tests {
     use super::*;
 
-    fn asked(request_id: Option<&str>) -> Asked {
-        Asked {
+    fn asked(request_id: Option<&str>) -> RequestContext {
+        RequestContext {
             version: Microversion::MAX,
             base: "http://api:6385".to_owned(),
             who: Who::Unasked("x".to_owned()),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeat_is_the_same_command_and_anything_else_is_not() {
+    fn command_id_matches_only_for_a_retry() {
         let first = asked(Some("req-1")).command_id(b"{}", "");
         assert_eq!(asked(Some("req-1")).command_id(b"{}", ""), first);
         assert_ne!(asked(Some("req-2")).command_id(b"{}", ""), first);

@@ -1,5 +1,5 @@
-//! Who may ask: anybody; who has a user name and password, as Ironic's `http_basic`; who has a token of Keystone's; or who is
-//! known by a token or certificate, as on the other faces.
+//! Authentication of REST requests: none, Ironic's `http_basic`, Keystone, or the tokens and
+//! certificates of the other front ends.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -30,43 +30,43 @@ use crate::operations::api::Freshness;
 use crate::operations::project::is_seen;
 use crate::{Config, StartError};
 
-/// How requests of the Ironic REST API prove who asks.
+/// How requests to the Ironic REST API are authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AuthStrategy {
-    /// They do not: whoever reaches the address may do everything.
+    /// No authentication: anyone who can reach the address has full access.
     Noauth,
-    /// By a user name and a password of an htpasswd file. Who has one may do everything.
+    /// A user name and password from an htpasswd file. Every user has full access.
     HttpBasic,
-    /// By a token, in `X-Auth-Token` or as a bearer's, or by a certificate; needs TLS.
+    /// A token in `X-Auth-Token`, a bearer token, or a certificate. Requires TLS.
     Token,
-    /// By a token of OpenStack's Keystone, which says what they may.
+    /// An OpenStack Keystone token, whose roles determine access.
     Keystone,
 }
 
-/// The header by which OpenStack's clients show a token.
+/// Carries an OpenStack client's token.
 const AUTH_TOKEN: HeaderName = HeaderName::from_static("x-auth-token");
 
-/// The header by which a service of OpenStack's that calls for somebody shows its own.
+/// Carries the token of an OpenStack service that acts for a user.
 const SERVICE_TOKEN: HeaderName = HeaderName::from_static("x-service-token");
 
-/// How requests are let in.
+/// The effective authentication strategy.
 #[derive(Debug)]
 pub(super) enum Auth {
-    /// All of them.
+    /// Accepts all requests.
     Open,
-    /// All that come from this computer, for an address or one of these hosts.
+    /// Accepts local requests whose host is an IP address or one of these names.
     Local(Vec<String>),
-    /// Those with a password.
+    /// Requires a password.
     Basic(Passwords),
-    /// Those that the guard knows, for what their roles may.
+    /// Requires a token or certificate that the guard accepts, and authorizes by role.
     Guarded,
-    /// Those that Keystone knows, for what their roles may.
+    /// Requires a Keystone token, and authorizes by role.
     Keystone(Box<Keystone>),
 }
 
 impl Auth {
-    /// What the configuration asks for. Nobody is let in from another computer without proof unless that is said.
+    /// Selects the configured strategy. Unauthenticated remote access must be enabled explicitly.
     pub(super) fn try_new(
         config: &Config,
         listen: SocketAddr,
@@ -126,7 +126,8 @@ impl Auth {
     }
 }
 
-/// Lets a request in, and says who asks. The documents of versions and what agents ask are for everybody, as in Ironic.
+/// Authenticates a request and attaches its identity. As in Ironic, the version documents and the
+/// agent endpoints are public.
 pub(super) async fn authenticate(
     State(rest): State<Arc<Rest>>,
     ConnectInfo(peer): ConnectInfo<Peer>,
@@ -168,14 +169,14 @@ pub(super) async fn authenticate(
     next.run(Request::from_parts(parts, body)).await
 }
 
-/// Who asks, if they may do what they ask for, now.
+/// The caller's identity, if the request is authorized and within the rate limit.
 async fn admitted(rest: &Rest, peer: &Peer, parts: &Parts) -> Result<Who, Fault> {
     let guard = &rest.api.guard;
     let (method, headers) = (parts.method.as_str(), &parts.headers);
-    // Where there is no route there is nothing to do; whoever asks is told so.
+    // An unknown route needs no permission, because it only returns an error.
     let path = parts.extensions.get::<MatchedPath>().map(MatchedPath::as_str);
     let need = path.map(|path| table::route(super::rest_routes(), method, path));
-    // Anybody can make up a method, and what was refused stays among the metrics.
+    // Clients can invent methods, and refusals become metric labels, so bound the cardinality.
     let what = match (path, need) {
         (Some(path), Some(Some(_))) => format!("{method} {path}"),
         _ => "a request that is not served".to_owned(),
@@ -183,12 +184,12 @@ async fn admitted(rest: &Rest, peer: &Peer, parts: &Parts) -> Result<Who, Fault>
     let token = || text(headers, &AUTH_TOKEN).or_else(|| bearer(headers));
     let who = match &rest.auth {
         Auth::Open | Auth::Local(_) => Who::Unasked(format!("rest/{}", peer.address.ip())),
-        // Agents have no password: they ask what anybody may.
+        // Agents have no password, and call only public routes.
         Auth::Basic(_) if matches!(need, Some(Some(Need::Nothing))) => Who::Nobody,
         Auth::Basic(passwords) => {
             let attempt = || guard.attempt(&what, Some(peer.address));
             let user = passwords.user(text(headers, &AUTHORIZATION), attempt).await;
-            // The names in an htpasswd file are anything but a colon.
+            // An htpasswd name may contain any character but a colon.
             let name = user.map_err(Failure::from)?.ok_or_else(Fault::unauthorized)?;
             Who::Known(Identity { role: Role::Admin, name, project: None })
         }
@@ -196,7 +197,7 @@ async fn admitted(rest: &Rest, peer: &Peer, parts: &Parts) -> Result<Who, Fault>
             guard.refresh(token(), need.flatten()).await?;
             guard.who(&what, Some(peer), token(), None).await.map_err(Failure::from)?
         }
-        // Keystone is not troubled with what is for everybody.
+        // Public routes need no call to Keystone.
         Auth::Keystone(_) if matches!(need, None | Some(Some(Need::Nothing))) => Who::Nobody,
         Auth::Keystone(keystone) => {
             let service_token = text(headers, &SERVICE_TOKEN);
@@ -214,7 +215,7 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-/// To somebody who is held to a project, nodes of others are not there, whatever is asked of them and however they are named.
+/// Hides other projects' nodes from a project-scoped caller, for every route and form of reference.
 async fn check_nodes(rest: &Rest, project: &str, parts: &mut Parts) -> Result<(), Fault> {
     let mut named = Vec::new();
     if let Ok(parameters) = RawPathParams::from_request_parts(parts, &()).await {
@@ -258,7 +259,7 @@ mod tests {
 
     use super::*;
 
-    /// What callers of a member with this configuration are asked for, or the field that is wrong.
+    /// The strategy that this configuration selects, or the invalid field.
     fn auth(listen: &str, is_secure: bool, change: impl FnOnce(&mut Config)) -> String {
         let mut config = Config::new(1, "/nowhere", Vec::new());
         change(&mut config);
@@ -277,7 +278,7 @@ mod tests {
     const ANY: &str = "0.0.0.0:0";
 
     #[test]
-    fn nobody_is_let_in_by_mistake() {
+    fn unauthenticated_remote_access_must_be_explicit() {
         let by = |strategy| move |config: &mut Config| config.rest_auth_strategy = Some(strategy);
         assert_eq!(auth(LOCAL, false, |_| {}), "local ");
         assert_eq!(auth("[::1]:0", false, |_| {}), "local ");
@@ -296,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_are_asked_for_where_there_is_a_file_of_them() {
+    fn htpasswd_file_selects_basic_auth() {
         let directory = tempfile::tempdir().unwrap();
         let file = |text: &str| {
             let path = directory.path().join(text.len().to_string());
@@ -321,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn keystone_is_asked_where_it_is_told_of() {
+    fn keystone_table_selects_keystone_auth() {
         bessemer_runtime::install_tls_provider();
         let secret = tempfile::NamedTempFile::new().unwrap();
         let with = |table: Value, strategy| {

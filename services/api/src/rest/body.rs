@@ -1,4 +1,4 @@
-//! Bodies: bounded in size and depth before anything is made of them.
+//! Request bodies, whose size and depth are checked before parsing.
 
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, FromRequest, Request};
@@ -14,14 +14,14 @@ pub(super) const BYTES_MAX: usize = 1024 * 1024;
 /// Largest body of a provision request, which may bring a config drive; as in Ironic.
 pub(super) const PROVISION_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Largest body with what an agent has collected, its logs among that; as in Ironic.
+/// Largest body of inspection data, which includes the agent's logs; as in Ironic.
 const INSPECTION_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Deepest nesting of objects and lists; as in Ironic.
 pub(super) const DEPTH_MAX: usize = 25;
 
-/// Most values in a body: as many as fit into a usual one. Larger bodies are for long texts; a value takes some forty times its length
-/// once it is built.
+/// The most values in a body: as many as fit into the default size limit. Larger bodies are for
+/// long strings; a parsed value takes about forty times its encoded length.
 const VALUES_MAX: usize = BYTES_MAX / 2;
 
 /// The body of a request, in bytes.
@@ -37,7 +37,7 @@ impl<S: Send + Sync> FromRequest<S> for Body {
             path if path.ends_with("/states/provision") => PROVISION_BYTES_MAX,
             _ => BYTES_MAX,
         };
-        // Of what says that it is too large, nothing is read.
+        // Reject an excessive `Content-Length` without reading the body.
         let length = request.headers().get(CONTENT_LENGTH).and_then(|it| it.to_str().ok());
         if length
             .and_then(|it| it.parse().ok())
@@ -56,14 +56,14 @@ impl<S: Send + Sync> FromRequest<S> for Body {
 }
 
 impl Body {
-    /// The JSON that it holds. Nothing that is too deep, or has too many values, is ever built.
+    /// Parses the body, after checking its depth and number of values.
     pub(super) fn json(&self) -> Result<Value, Fault> {
         check_shape(&self.0)?;
         serde_json::from_slice(&self.0)
             .map_err(|error| Fault::bad_request(format!("the body is not JSON: {error}")))
     }
 
-    /// The JSON object that it holds.
+    /// Parses the body as a JSON object.
     pub(super) fn object(&self) -> Result<Map<String, Value>, Fault> {
         match self.json()? {
             Value::Object(object) => Ok(object),
@@ -71,7 +71,7 @@ impl Body {
         }
     }
 
-    /// The same; empty where there is no body.
+    /// Like [`Self::object`], but an empty body is an empty object.
     pub(super) fn optional_object(&self) -> Result<Map<String, Value>, Fault> {
         if self.0.is_empty() { Ok(Map::new()) } else { self.object() }
     }
@@ -111,25 +111,25 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_deep_is_refused_before_it_is_parsed() {
+    fn rejects_deep_nesting_before_parsing() {
         let nested = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels));
         body(&nested(DEPTH_MAX)).json().unwrap();
         for levels in [DEPTH_MAX + 1, 10_000] {
             assert!(body(&nested(levels)).json().unwrap_err().message().contains("deeper"));
         }
-        // Brackets in text are no levels.
+        // Brackets in a string do not count as nesting.
         body(&format!(r#"{{"a": "\"{}"}}"#, "[".repeat(100))).json().unwrap();
     }
 
     #[test]
-    fn a_long_body_may_hold_long_texts_and_not_many_values() {
+    fn accepts_long_strings_but_limits_value_count() {
         body(&format!(r#"["{}"]"#, ",".repeat(4 * BYTES_MAX))).json().unwrap();
         let many = format!("[{}0]", "0,".repeat(VALUES_MAX));
         assert!(body(&many).json().unwrap_err().message().contains("values"));
     }
 
     #[test]
-    fn what_is_no_object_is_refused() {
+    fn rejects_non_object_body() {
         for text in ["", "[]", "7", "{", "{\"a\": }", "\u{0}"] {
             body(text).object().unwrap_err();
         }

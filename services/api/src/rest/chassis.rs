@@ -9,7 +9,7 @@ use super::collection::{Collection, Test};
 use super::fault::Fault;
 use super::query::Query;
 use super::resource::{Field, Resource};
-use super::shown::{Links, Shown, text};
+use super::shown::{FieldValue, Links, text};
 use super::value::Fields;
 use crate::operations::chassis::CHASSIS;
 use crate::operations::resource::Kind;
@@ -22,7 +22,7 @@ type F = Field<Chassis>;
 const FIELDS: &[F] = &[
     F::uuid(1),
     F::new("description", 1, |it, _| text(&it.spec.description)).summary().settable(),
-    F::new("extra", 1, |it, _| Shown::Object(&it.spec.extra)).unsortable().settable(),
+    F::new("extra", 1, |it, _| FieldValue::Object(&it.spec.extra)).unsortable().settable(),
     F::new("nodes", 1, |it, context| {
         Links { asked: context.asked, path: format!("chassis/{}/nodes", it.id) }.into()
     })

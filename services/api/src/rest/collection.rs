@@ -1,4 +1,4 @@
-//! Collections of resources that are what clients say of them: listed, shown, made, patched and deleted, all in one way.
+//! Generic list, show, create, patch and delete handlers for spec-only resources.
 
 use axum::extract::{Path, Query as Pairs};
 use axum::http::header::LOCATION;
@@ -8,15 +8,15 @@ use bessemer_domain::State;
 use bessemer_domain::model::ids::{NodeId, NodeName};
 use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::model::port::MacAddress;
-use bessemer_domain::model::resource::{Edit, Resource as Kept, Spec};
+use bessemer_domain::model::resource::{Edit, Resource as StoredResource, Spec};
 use bessemer_wire::{ErrorCode, Failure};
 use uuid::Uuid;
 
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::body::Body;
 use super::fault::Fault;
 use super::node::reference;
-use super::patch::{Patch, until_unrivalled};
+use super::patch::{Patch, retry_on_conflict};
 use super::query::Query;
 use super::resource::{Columns, Context, Resource, Settable};
 use super::value::Fields;
@@ -29,33 +29,32 @@ use crate::operations::resource::{Kind, find};
 /// The version from which ports can be listed by their group.
 pub(super) const PORTS_OF_GROUP_SINCE: u16 = 24;
 
-/// What is made of the fields that can be set.
+/// Transforms the writable fields.
 pub(super) type Change<'a> = &'a (dyn Fn(JsonMap) -> Result<JsonMap, Fault> + Sync);
 
-/// One of a collection.
-pub(super) type Item<C> = Kept<<C as Collection>::Spec>;
+pub(super) type Item<C> = StoredResource<<C as Collection>::Spec>;
 
-/// Whether one is to be in a list.
+/// A list filter.
 pub(super) type Test<C> = Box<dyn Fn(&<C as Collection>::Spec) -> bool>;
 
-/// A collection: its fields, and what they mean to the core.
+/// A collection's fields and their mapping to the domain.
 pub(super) trait Collection: Sized + 'static {
     type Spec: Spec<Id: Send> + Send + 'static;
     type Message: 'static;
     const KIND: &'static Kind<Self::Spec, Self::Message>;
     const RESOURCE: &'static Resource<Item<Self>>;
-    /// The version of the API that it came with.
+    /// The microversion that introduced the collection.
     const SINCE: u16;
 
     /// Below that version, writes are refused with 405 and not with 404.
     const WRITES_ARE_405: bool = false;
-    /// Whether a path can name one by anything but its UUID.
+    /// Whether a path can reference an item by name as well as by UUID.
     const HAS_NAMES: bool = true;
-    /// Whether one belongs to the deployed system, and is hidden with that.
+    /// Whether items belong to the deployed system, and are hidden with it.
     const IS_OF_SYSTEM: bool = false;
 
-    /// Checks a new one by the request's version.
-    fn check_new(_fields: &Fields, _asked: &Asked) -> Result<(), Fault> {
+    /// Validates a new item against the request's microversion.
+    fn check_new(_fields: &Fields, _asked: &RequestContext) -> Result<(), Fault> {
         Ok(())
     }
 
@@ -64,25 +63,25 @@ pub(super) trait Collection: Sized + 'static {
         Ok(())
     }
 
-    /// What a client says of one. `found` is what it is so far.
+    /// Builds the spec from a client's fields. `found` is the current spec, in an update.
     fn spec(
         fields: &Fields,
         state: &State,
         found: Option<&Self::Spec>,
     ) -> Result<Self::Spec, Fault>;
 
-    /// The one that a path names.
+    /// Finds the item that a path references.
     fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Item<Self>, Failure> {
         find((Self::KIND.all)(state), reference)
     }
 
-    /// Which of them a list is to hold, by the parameters that it has of its own.
+    /// Builds the list filter from the collection's own query parameters.
     fn test(query: &mut Query, state: &State) -> Result<Test<Self>, Fault> {
         Ok(Box::new(of_node::<Self::Spec>(query, state)?))
     }
 }
 
-/// The node of a new one, by its `node_uuid`, or that of one that is there.
+/// The node of an existing item, or the `node_uuid` of a new one.
 pub(super) fn node_of<S: Spec>(
     fields: &Fields,
     state: &State,
@@ -102,7 +101,7 @@ pub(super) fn node_of<S: Spec>(
     }
 }
 
-/// Of a node, by `node` or `node_uuid`.
+/// Filters by the `node` or `node_uuid` parameter.
 pub(super) fn of_node<S: Spec + 'static>(
     query: &mut Query,
     state: &State,
@@ -113,8 +112,8 @@ pub(super) fn of_node<S: Spec + 'static>(
     Ok(move |spec: &S| node.is_none() || spec.node() == node)
 }
 
-/// Somebody who is held to a project sees the parts of the project's nodes, and nothing else.
-fn is_seen_with_node<C: Collection>(asked: &Asked, state: &State, spec: &C::Spec) -> bool {
+/// A project-scoped caller sees only items that belong to the project's nodes.
+fn is_seen_with_node<C: Collection>(asked: &RequestContext, state: &State, spec: &C::Spec) -> bool {
     let Some(project) = asked.project() else { return true };
     let node = spec.node().and_then(|node| state.node(node));
     node.is_some_and(|node| {
@@ -123,7 +122,7 @@ fn is_seen_with_node<C: Collection>(asked: &Asked, state: &State, spec: &C::Spec
     })
 }
 
-fn check_version<C: Collection>(asked: &Asked) -> Result<(), Fault> {
+fn check_version<C: Collection>(asked: &RequestContext) -> Result<(), Fault> {
     if C::WRITES_ARE_405 {
         asked.require(C::RESOURCE.name, C::SINCE)
     } else {
@@ -131,8 +130,8 @@ fn check_version<C: Collection>(asked: &Asked) -> Result<(), Fault> {
     }
 }
 
-/// Checks the version, and that the path could name one.
-fn check_path<C: Collection>(asked: &Asked, reference: &str) -> Result<(), Fault> {
+/// Checks the microversion and the syntax of the reference.
+fn check_path<C: Collection>(asked: &RequestContext, reference: &str) -> Result<(), Fault> {
     check_version::<C>(asked)?;
     let is_name = NodeName::try_new(reference).is_ok() || reference.parse::<MacAddress>().is_ok();
     if Uuid::parse_str(reference).is_ok() || (C::HAS_NAMES && is_name) {
@@ -155,8 +154,12 @@ fn refused<C: Collection>(failure: Failure) -> Fault {
     }
 }
 
-/// Refuses what a client cannot set.
-fn check_settable<C: Collection>(asked: &Asked, name: &str, is_new: bool) -> Result<(), Fault> {
+/// Rejects a field that clients cannot set.
+fn check_settable<C: Collection>(
+    asked: &RequestContext,
+    name: &str,
+    is_new: bool,
+) -> Result<(), Fault> {
     let known = C::RESOURCE.fields.iter().find(|field| field.name == name);
     let may = |set: Settable| set == Settable::Always || (is_new && set == Settable::AtCreation);
     let Some(known) = known.filter(|field| may(field.set)) else {
@@ -171,7 +174,7 @@ fn check_settable<C: Collection>(asked: &Asked, name: &str, is_new: bool) -> Res
 
 pub(super) async fn list<C: Collection>(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
     page::<C>(&rest, &asked, C::RESOURCE.name, pairs, None).await
@@ -180,7 +183,7 @@ pub(super) async fn list<C: Collection>(
 /// The list whose path ends in `detail`.
 pub(super) async fn detail<C: Collection>(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
     page::<C>(&rest, &asked, &format!("{}/detail", C::RESOURCE.name), pairs, None).await
@@ -189,7 +192,7 @@ pub(super) async fn detail<C: Collection>(
 /// The list under a node's path.
 pub(super) async fn list_of_node<C: Collection>(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     uri: Uri,
     Path(node): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
@@ -207,7 +210,7 @@ pub(super) async fn list_of_node<C: Collection>(
 /// A page of a list. `within` is the parameter that the path stands for.
 pub(super) async fn page<C: Collection>(
     rest: &Rest,
-    asked: &Asked,
+    asked: &RequestContext,
     path: &str,
     pairs: Vec<(String, String)>,
     within: Option<(&str, String)>,
@@ -231,7 +234,7 @@ pub(super) async fn page<C: Collection>(
 
 pub(super) async fn show<C: Collection>(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(reference): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
@@ -245,7 +248,7 @@ pub(super) async fn show<C: Collection>(
 
 pub(super) async fn create<C: Collection>(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     body: Body,
 ) -> Result<Response, Fault> {
     check_version::<C>(&asked)?;
@@ -268,7 +271,7 @@ pub(super) async fn create<C: Collection>(
 
 pub(super) async fn update<C: Collection>(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(reference): Path<String>,
     body: Body,
 ) -> Result<Response, Fault> {
@@ -279,25 +282,25 @@ pub(super) async fn update<C: Collection>(
     committed::<C>(&rest, &asked, &id.to_string(), StatusCode::OK)
 }
 
-/// Gives a resource what `change` makes of the fields that it has, whatever others change at the same time.
+/// Applies `change` to a resource's fields, and retries on a concurrent update.
 pub(super) async fn rewrite<C: Collection>(
     rest: &Rest,
-    asked: &Asked,
+    asked: &RequestContext,
     reference: &str,
     body: &Body,
     change: Change<'_>,
 ) -> Result<<C::Spec as Spec>::Id, Fault> {
-    until_unrivalled(|part| async move {
+    retry_on_conflict(|part| async move {
         rewrite_once::<C>(rest, asked, reference, change, (&body.0, &part)).await
     })
     .await
 }
 
-/// Changes a resource as it is now, unless that was done before. `command` is what its id is made of: the body, and which attempt it
-/// is.
+/// Changes the current resource, unless this is a retry. The command id is derived from `command`:
+/// the body and the attempt.
 async fn rewrite_once<C: Collection>(
     rest: &Rest,
-    asked: &Asked,
+    asked: &RequestContext,
     reference: &str,
     change: Change<'_>,
     command: (&[u8], &str),
@@ -312,12 +315,12 @@ async fn rewrite_once<C: Collection>(
     let found = C::find(&state, reference)?;
     C::check_change(&state, &found.spec, "update")?;
     let context = Context { state: &state, asked };
-    // Those of later versions, too: what a client does not know stays as it is.
+    // Include fields of later microversions, so that an older client preserves them.
     let settable = C::RESOURCE.fields.iter().filter(|field| field.set == Settable::Always);
     let before = settable.map(|it| (it.name.to_owned(), (it.show)(found, &context).into_value()));
     let spec = C::spec(&Fields(change(before.collect())?), &state, Some(&found.spec))?;
     if spec != found.spec {
-        // What was patched is what was seen.
+        // Update only the version that the patch was applied to.
         let (id, expected_version) = (found.id, Some(found.version));
         let update = |_: &State| Ok(Edit::Update { id, expected_version, spec: Box::new(spec) });
         C::KIND.edit(&rest.api, asked.caller(body, part)?, update).await?;
@@ -327,7 +330,7 @@ async fn rewrite_once<C: Collection>(
 
 pub(super) async fn remove<C: Collection>(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(reference): Path<String>,
 ) -> Result<StatusCode, Fault> {
     check_path::<C>(&asked, &reference)?;
@@ -341,10 +344,10 @@ pub(super) async fn remove<C: Collection>(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// One after a command that this member has applied.
+/// Reads an item locally, after this member has applied a command.
 fn committed<C: Collection>(
     rest: &Rest,
-    asked: &Asked,
+    asked: &RequestContext,
     id: &str,
     status: StatusCode,
 ) -> Result<Response, Fault> {
@@ -353,7 +356,7 @@ fn committed<C: Collection>(
 }
 
 fn shown<C: Collection>(
-    asked: &Asked,
+    asked: &RequestContext,
     state: &State,
     reference: &str,
     columns: &Columns<Item<C>>,

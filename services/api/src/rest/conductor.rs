@@ -6,12 +6,12 @@ use axum::response::Response;
 use bessemer_domain::model::conductor::Conductor;
 
 use super::Shared;
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::fault::Fault;
 use super::node::interfaces::hardware_type;
 use super::query::Query;
 use super::resource::{Context, Field, Resource};
-use super::shown::{Shown, texts};
+use super::shown::{FieldValue, texts};
 use crate::operations::api::Freshness;
 
 /// The version of the API that shows conductors.
@@ -33,13 +33,13 @@ const FIELDS: &[F] = &[
         texts(conductor.registration.hardware_types.iter().map(|name| hardware_type(name)))
     })
     .unsortable(),
-    F::new("updated_at", SINCE, |conductor, _| Shown::At(conductor.since)),
+    F::new("updated_at", SINCE, |conductor, _| FieldValue::At(conductor.since)),
 ];
 
 /// `GET /v1/conductors`
 pub(super) async fn list(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
     check_version(&asked)?;
@@ -55,7 +55,7 @@ pub(super) async fn list(
 /// `GET /v1/conductors/{hostname}`
 pub(super) async fn show(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(hostname): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
@@ -70,7 +70,7 @@ pub(super) async fn show(
     Ok(CONDUCTOR.answer(StatusCode::OK, item, &columns, &context))
 }
 
-fn check_version(asked: &Asked) -> Result<(), Fault> {
+fn check_version(asked: &RequestContext) -> Result<(), Fault> {
     if asked.version.0 >= SINCE {
         return Ok(());
     }

@@ -1,4 +1,5 @@
-//! History since a revision, which Ironic does not have: a client that keeps the last revision that it was told misses nothing.
+//! Events after a revision, an extension to Ironic's API. A client that resumes from its last
+//! revision misses nothing.
 
 use axum::extract::Query as Pairs;
 use axum::response::Response;
@@ -6,7 +7,7 @@ use bessemer_proto::v1;
 use bessemer_wire::event::masked_record;
 use serde_json::json;
 
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::fault::Fault;
 use super::listing::LIMIT_MAX;
 use super::query::Query;
@@ -15,7 +16,7 @@ use super::{Shared, answer};
 /// `GET /v1/events`
 pub(super) async fn list(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
     let mut query = Query::new(pairs);

@@ -1,7 +1,7 @@
-//! Requests that are not answered with what was asked for: why, in the two shapes that Ironic's clients take apart.
+//! Error responses, in the two formats that Ironic's clients parse.
 //!
-//! Both are double-encoded: `error_message` is a string that holds JSON. Beyond Ironic, `reason` is the stable reason
-//! of the gRPC API.
+//! Both are double-encoded: `error_message` is a string that holds JSON. As an extension, `reason`
+//! is the stable reason of the gRPC API.
 
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
@@ -20,7 +20,7 @@ pub(super) struct Fault {
     status: StatusCode,
     reason: String,
     message: String,
-    /// Refused before it came to a resource: Ironic words that another way.
+    /// Rejected before reaching a resource, for which Ironic uses another format.
     before_resource: bool,
     retry_after_seconds: Option<u64>,
 }
@@ -32,23 +32,22 @@ impl Fault {
         Self { status, reason, message, before_resource: false, retry_after_seconds: None }
     }
 
-    /// 400.
     pub(super) fn bad_request(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, ErrorCode::InvalidField.reason(), message)
     }
 
-    /// 404 of something that is not a resource of the ledger's.
+    /// 404 for something other than a ledger resource.
     pub(super) fn not_found(message: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, ErrorCode::ResourceNotFound.reason(), message)
     }
 
-    /// 406: the version of the API has no such thing.
+    /// 406: the microversion does not support the request.
     pub(super) fn not_acceptable(message: impl Into<String>) -> Self {
         let fault = Self::new(StatusCode::NOT_ACCEPTABLE, "VERSION_NOT_ACCEPTABLE", message);
         Self { before_resource: true, ..fault }
     }
 
-    /// 406, for what came with a later version.
+    /// 406 for a feature of a later microversion.
     pub(super) fn since(what: &str, version: u16) -> Self {
         Self::not_acceptable(format!("{what} needs version 1.{version} of the API or a later one"))
     }
@@ -59,42 +58,39 @@ impl Fault {
         Self { before_resource: true, ..fault }
     }
 
-    /// 405.
     pub(super) fn no_method(method: &str, path: &str) -> Self {
         let message = format!("{path} does not take {method}");
         let fault = Self::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", message);
         Self { before_resource: true, ..fault }
     }
 
-    /// 400, to whoever calls a vendor's method.
+    /// 400 for a vendor passthru call.
     pub(super) fn no_vendor() -> Self {
         Self::bad_request("vendor methods are not supported")
     }
 
-    /// 401.
     pub(super) fn unauthorized() -> Self {
         let message = "user name and password are required, and must be those of the service";
         let fault = Self::new(StatusCode::UNAUTHORIZED, "UNAUTHENTICATED", message);
         Self { before_resource: true, ..fault }
     }
 
-    /// The same, told without a resource having been looked at.
+    /// Uses the format of errors that occur before a resource is reached.
     pub(super) fn before_resource(self) -> Self {
         Self { before_resource: true, ..self }
     }
 
-    /// 413.
     pub(super) fn too_large(bytes_max: usize) -> Self {
         let message = format!("the body is larger than {bytes_max} bytes");
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::InvalidField.reason(), message)
     }
 
-    /// The same, with another status: where Ironic has one of its own for the case.
+    /// Overrides the status for `reason`, where Ironic uses another one.
     pub(super) fn with_status(self, reason: ErrorCode, status: StatusCode) -> Self {
         if self.reason == reason.reason() { Self { status, ..self } } else { self }
     }
 
-    /// The same, after an introduction.
+    /// Prefixes the message.
     pub(super) fn after(self, introduction: &str) -> Self {
         Self { message: format!("{introduction}: {}", self.message), ..self }
     }
@@ -167,7 +163,7 @@ const fn http_status(code: ErrorCode) -> StatusCode {
         | ErrorCode::ResourceNotFound
         | ErrorCode::MemberNotFound
         | ErrorCode::EventsDropped
-        // To an agent, a node that waits for none is not there.
+        // To an agent, a node that expects no agent does not exist.
         | ErrorCode::AgentNotExpected => StatusCode::NOT_FOUND,
         ErrorCode::AlreadyExists | ErrorCode::NodeBusy => StatusCode::CONFLICT,
         ErrorCode::VersionConflict => StatusCode::PRECONDITION_FAILED,
@@ -178,7 +174,7 @@ const fn http_status(code: ErrorCode) -> StatusCode {
         | ErrorCode::NoImageCache
         | ErrorCode::NotYetSupported
         | ErrorCode::Stopping => StatusCode::SERVICE_UNAVAILABLE,
-        // Not 503, which Ironic's clients answer by asking again.
+        // Not 503, which Ironic's clients retry.
         ErrorCode::OutcomeForgotten => StatusCode::GATEWAY_TIMEOUT,
         ErrorCode::Unauthenticated => StatusCode::UNAUTHORIZED,
         ErrorCode::PermissionDenied
@@ -186,7 +182,8 @@ const fn http_status(code: ErrorCode) -> StatusCode {
         | ErrorCode::AgentAlreadyBound
         | ErrorCode::SessionNotAdmitted => StatusCode::FORBIDDEN,
         ErrorCode::RateLimited => StatusCode::TOO_MANY_REQUESTS,
-        // Said to conductors, to members, of rollouts and of consoles, which nobody asks for here; or a defect of ours.
+        // These are internal errors, or concern conductors, members, rollouts and consoles, which
+        // this API does not serve.
         ErrorCode::NoSuccessor
         | ErrorCode::ConsoleInUse
         | ErrorCode::ConsoleClosed
@@ -206,7 +203,7 @@ const fn http_status(code: ErrorCode) -> StatusCode {
     }
 }
 
-/// The field as a client of Ironic knows it.
+/// A field's name in Ironic's API.
 fn ironic_field(field: &str) -> String {
     const NAMES: &[(&str, &str)] = &[
         ("deployment.image.image_type", "instance_info/image_type"),
@@ -292,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_core_refuses_has_ironics_codes() {
+    fn maps_rejections_to_ironic_status_codes() {
         let conflict = Rejection::VersionConflict { node: "n".to_owned(), expected: 1, current: 2 };
         let fault = Fault::from(Failure::from(conflict));
         assert_eq!(fault.status(), StatusCode::PRECONDITION_FAILED);

@@ -1,5 +1,5 @@
-//! Inspection rules in Ironic's form: what is looked at is written as Python formats it, `{inventory[cpu][count]}`, and is found where
-//! `GET …/inventory` shows it.
+//! Inspection rules in Ironic's format. Paths are Python format fields, such as
+//! `{inventory[cpu][count]}`, into the document of `GET …/inventory`.
 
 use bessemer_domain::State;
 use bessemer_domain::model::inspection::{
@@ -13,7 +13,7 @@ use super::collection::{Collection, Test};
 use super::fault::Fault;
 use super::query::Query;
 use super::resource::{Field, Resource};
-use super::shown::{Shown, text};
+use super::shown::{FieldValue, text};
 use super::value::Fields;
 use crate::operations::inspection_rule::INSPECTION_RULES;
 use crate::operations::resource::Kind;
@@ -43,8 +43,8 @@ fn is_sensitive(spec: &InspectionRuleSpec) -> bool {
     spec.ironic.as_ref().is_some_and(|rule| rule.sensitive)
 }
 
-fn shown(spec: &InspectionRuleSpec, list: Vec<Value>) -> Shown<'static> {
-    if is_sensitive(spec) { Shown::Nothing } else { Shown::Made(list.into()) }
+fn shown(spec: &InspectionRuleSpec, list: Vec<Value>) -> FieldValue<'static> {
+    if is_sensitive(spec) { FieldValue::Nothing } else { FieldValue::Made(list.into()) }
 }
 
 fn conditions(spec: &InspectionRuleSpec) -> Vec<Value> {
@@ -61,7 +61,8 @@ fn actions(spec: &InspectionRuleSpec) -> Vec<Value> {
     )
 }
 
-/// The rule in the core's own syntax, if that loses nothing. A path through a list exists only there.
+/// The rule in the core's own syntax, if that loses nothing. A path through a list exists only
+/// there.
 fn translated(fields: &Fields, base: &v1::InspectionRuleSpec) -> Option<InspectionRuleSpec> {
     let (given_conditions, given_actions) =
         (fields.list("conditions", condition).ok()?, fields.list("actions", action).ok()?);
@@ -85,7 +86,7 @@ fn translated(fields: &Fields, base: &v1::InspectionRuleSpec) -> Option<Inspecti
     (is_lossless || spec.conditions.iter().any(is_in_list)).then_some(spec)
 }
 
-/// The only one that Ironic has, too.
+/// Ironic's only phase.
 const PHASE: &str = "main";
 
 impl Collection for InspectionRules {
@@ -140,7 +141,7 @@ impl Collection for InspectionRules {
     }
 }
 
-/// Where Ironic's inventory has what ours has elsewhere.
+/// Inventory paths that differ: Ironic's, then ours.
 const PATHS: &[(&str, &str)] = &[
     ("inventory.cpu.architecture", "inventory.cpu_architecture"),
     ("inventory.cpu.count", "inventory.cpu_count"),
@@ -151,10 +152,10 @@ const PATHS: &[(&str, &str)] = &[
     ("inventory.system_vendor.serial_number", "inventory.system_serial"),
 ];
 
-/// What has the same names in both.
+/// Path prefixes that are the same in both.
 const ROOTS: [&str; 3] = ["node.", "inventory.disks.", "inventory.interfaces."];
 
-/// Ironic's path as the core has it.
+/// Translates an Ironic path to the core's.
 fn path_in(path: &str) -> Result<String, Fault> {
     let path = path.replace('[', ".").replace(']', "");
     if let Some((_, ours)) = PATHS.iter().find(|(theirs, _)| *theirs == path) {
@@ -171,7 +172,7 @@ fn path_in(path: &str) -> Result<String, Fault> {
     })
 }
 
-/// The core's path as Ironic has it.
+/// Translates a path of the core to Ironic's.
 fn path_out(path: &str) -> String {
     let theirs = PATHS.iter().find(|(_, ours)| *ours == path).map_or(path, |(theirs, _)| theirs);
     let size = theirs.strip_suffix(".size_bytes").map(|disk| format!("{disk}.size"));
@@ -202,7 +203,7 @@ fn renamed(value: &Value, rename: impl Fn(&str) -> Result<String, Fault>) -> Res
     Ok(whole.into())
 }
 
-/// What arguments a condition has: those of what is looked at, and of what it is compared with.
+/// The names of a condition's arguments: the tested value and the operand.
 fn arguments(op: &str) -> (&'static str, Option<&'static str>) {
     match op {
         "in-net" => ("address", Some("subnet")),
@@ -212,7 +213,7 @@ fn arguments(op: &str) -> (&'static str, Option<&'static str>) {
     }
 }
 
-/// Whether both are in one list of `values`.
+/// Whether both arguments are in one list, `values`.
 fn is_comparison(op: &str) -> bool {
     matches!(op, "eq" | "ne" | "lt" | "le" | "gt" | "ge")
 }
@@ -309,7 +310,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_ironic_says_comes_back() {
+    fn ironic_rule_round_trips() {
         for given in [
             json!({"op": "!gt", "args": {"values": ["{inventory[cpu][count]}", 8]}}),
             json!({"op": "eq", "args": {"values": ["{node.driver}", "ipmi"]}, "multiple": "all"}),
@@ -343,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_never_hold_is_refused() {
+    fn rejects_rule_that_can_never_match() {
         let does = json!({"op": "fail", "args": {"msg": "no"}});
         for (wrong, part) in [
             (

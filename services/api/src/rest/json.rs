@@ -1,9 +1,8 @@
-//! JSON that is put together from pieces. Most of a node is names of fields and links, in which a serializer would
-//! look at each byte for what has to be escaped.
+//! A JSON writer. Most of a node is field names and links, which a serializer would scan byte by
+//! byte for characters to escape.
 
 use serde::Serialize;
 
-/// JSON so far.
 #[derive(Debug, Default)]
 pub(super) struct Json(Vec<u8>);
 
@@ -12,7 +11,7 @@ impl Json {
         Self(Vec::with_capacity(bytes))
     }
 
-    /// Adds what is JSON as it stands in the source code.
+    /// Appends literal JSON.
     #[inline]
     pub(super) fn raw(&mut self, json: &'static str) -> &mut Self {
         self.0.extend_from_slice(json.as_bytes());
@@ -24,12 +23,12 @@ impl Json {
         self.raw("\"").raw(name).raw("\":")
     }
 
-    /// Adds one text that is made of these parts, whatever is in them.
+    /// Appends the concatenated parts as one string, escaped if necessary.
     pub(super) fn text(&mut self, parts: &[&str]) -> &mut Self {
         let start = self.0.len();
         self.raw("\"");
         parts.iter().for_each(|part| self.0.extend_from_slice(part.as_bytes()));
-        // RFC 8259, section 7. Without an early end, many bytes are looked at at once.
+        // RFC 8259, section 7. Without an early exit, the loop is vectorized.
         let is_special = |byte: u8| (byte < b' ') | (byte == b'"') | (byte == b'\\');
         if self.0[start + 1..].iter().fold(false, |any, byte| any | is_special(*byte)) {
             self.0.truncate(start);
@@ -54,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_escaped_as_a_serializer_does() {
+    fn escapes_strings_like_serde() {
         for character in ('\0'..='\u{200}').map(String::from) {
             for parts in [[&character, "a"], ["a", &character]] {
                 let mut json = Json::default();

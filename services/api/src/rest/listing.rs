@@ -1,4 +1,4 @@
-//! Lists of resources: in which order, page by page, and written while they are sent.
+//! Sorts, paginates and streams lists of resources.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -15,24 +15,24 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::answer;
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::fault::Fault;
 use super::json::Json;
 use super::query::Query;
 use super::resource::{Columns, Context, Field, ITEM_BYTES_USUAL, Resource};
 
-/// Most items of a page, and how many there are when the caller does not say; Ironic's `max_limit`.
+/// The maximum and default page size; Ironic's `max_limit`.
 pub(super) const LIMIT_MAX: usize = 1000;
 
-/// Items that are written in one piece. No command is applied meanwhile.
+/// Items serialized in one chunk, during which no command is applied.
 const ITEMS_IN_PIECE: usize = 16;
 
 impl<T> Resource<T> {
-    /// Takes from the query what a list is to look like. `detailed` where the path says so.
+    /// Takes the list parameters from the query. `detailed` is set for a `/detail` path.
     pub(super) fn listing(
         &'static self,
         query: &mut Query,
-        asked: &Asked,
+        asked: &RequestContext,
         detailed: bool,
     ) -> Result<Listing<T>, Fault> {
         let version = asked.version;
@@ -73,7 +73,7 @@ impl<T> Resource<T> {
     }
 }
 
-/// What a list is to look like.
+/// A list's columns, order and page.
 pub(super) struct Listing<T: 'static> {
     resource: &'static Resource<T>,
     pub(super) columns: Columns<T>,
@@ -84,7 +84,8 @@ pub(super) struct Listing<T: 'static> {
 }
 
 impl<T> Listing<T> {
-    /// The page of `items`, which come by their ids. `path` and `query` are those of the request.
+    /// Selects the page from `items`, which are ordered by id. `path` and `query` are those of the
+    /// request.
     pub(super) fn page<'a, I: Borrow<T> + Clone + 'a>(
         self,
         items: impl Iterator<Item = &'a I>,
@@ -107,7 +108,7 @@ impl<T> Listing<T> {
             None => 0,
             Some(marker) => match items.iter().position(|item| key(item) == *marker) {
                 Some(place) => place + 1,
-                None => self.place_of_gone(marker, &items)?,
+                None => self.resume_index(marker, &items)?,
             },
         };
         let rest = &items[first..];
@@ -125,8 +126,8 @@ impl<T> Listing<T> {
         Ok(Page { listing: self, items, next, asked: context.asked.clone() })
     }
 
-    /// Where the items begin that come after one which has left the list since its page was read.
-    fn place_of_gone<I: Borrow<T>>(&self, marker: &str, items: &[&I]) -> Result<usize, Fault> {
+    /// The index at which to resume if the marker's item has left the list.
+    fn resume_index<I: Borrow<T>>(&self, marker: &str, items: &[&I]) -> Result<usize, Fault> {
         let key = |item: &I| (self.resource.key)(item.borrow());
         let id = Uuid::parse_str(marker).ok().filter(|_| self.sort.is_none());
         let Some(id) = id.map(|id| id.to_string()) else {
@@ -138,18 +139,19 @@ impl<T> Listing<T> {
     }
 }
 
-/// The items of one answer, all as they were at one moment.
+/// The items of one response, from a single snapshot.
 pub(super) struct Page<T: 'static, I> {
     listing: Listing<T>,
     items: Vec<I>,
-    /// The link to the page after it.
+    /// The link to the next page.
     next: Option<String>,
-    asked: Asked,
+    asked: RequestContext,
 }
 
 impl<T, I: Borrow<T> + Send + 'static> Page<T, I> {
-    /// The answer, written piece by piece as the client takes it: a thousand nodes are megabytes. What is shown of other
-    /// things, such as a node's conductor, is as it is then, so that a client that stalls keeps no old state alive.
+    /// Streams the response in chunks, because a thousand nodes take megabytes. Related data, such
+    /// as a node's conductor, is read for each chunk, so that a stalled client keeps no old state
+    /// alive.
     pub(super) fn answer(self, ledger: &Ledger) -> Response {
         let ledger = ledger.clone();
         let firsts = (0..self.items.len().max(1)).step_by(ITEMS_IN_PIECE);
@@ -158,7 +160,7 @@ impl<T, I: Borrow<T> + Send + 'static> Page<T, I> {
         answer::written(StatusCode::OK, Body::from_stream(pieces))
     }
 
-    /// Some items from the one at `first` on, with what stands before the very first and behind the last.
+    /// Serializes the chunk that starts at `first`. The first and last chunks include the envelope.
     fn piece(&self, first: usize, state: &State) -> Vec<u8> {
         let Listing { resource, columns, .. } = &self.listing;
         let context = Context { state, asked: &self.asked };
@@ -184,7 +186,7 @@ impl<T, I: Borrow<T> + Send + 'static> Page<T, I> {
     }
 }
 
-/// Missing values first, as databases have them.
+/// Nulls sort first, as in databases.
 fn compare(a: &Value, b: &Value) -> Ordering {
     match (a, b) {
         (Value::Null, Value::Null) => Ordering::Equal,
@@ -199,10 +201,10 @@ fn compare(a: &Value, b: &Value) -> Ordering {
     }
 }
 
-/// What stands in a query as it is.
+/// The characters to percent-encode in a query.
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b',');
 
-/// A value as it stands in a query.
+/// Percent-encodes a query value.
 fn escaped(text: &str) -> impl Display {
     utf8_percent_encode(text, IN_QUERY)
 }
@@ -214,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_missing_comes_first() {
+    fn sorts_nulls_first() {
         let mut values = [json!("b"), json!(null), json!("a")];
         values.sort_by(compare);
         assert_eq!(values, [json!(null), json!("a"), json!("b")]);

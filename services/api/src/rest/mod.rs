@@ -1,7 +1,7 @@
 //! Ironic's REST API.
 //!
-//! A resource is a table of fields, each with the API version that introduced it. Writes call `operations`, so their rules
-//! and messages are those of the gRPC API.
+//! A resource is a table of fields, each with the API version that introduced it. Writes call
+//! `operations`, so their rules and messages are those of the gRPC API.
 
 mod agent;
 mod allocation;
@@ -58,7 +58,7 @@ pub use self::routes::rest_routes;
 use crate::operations::api::Api;
 use crate::{Config, StartError};
 
-/// What all requests are answered from.
+/// The state that all handlers share.
 #[derive(Debug)]
 pub(crate) struct Rest {
     api: Arc<Api>,
@@ -69,10 +69,9 @@ pub(crate) struct Rest {
     is_secure: bool,
 }
 
-/// What handlers are given.
 type Shared = axum::extract::State<Arc<Rest>>;
 
-/// What the configuration says of this face, checked.
+/// The validated configuration of the REST API.
 #[derive(Debug)]
 pub(crate) struct Settings {
     auth: Auth,
@@ -84,7 +83,8 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// # Errors
-    /// [`StartError::Config`] when strangers would be let in without that being said, or what tells who may is wrong.
+    /// [`StartError::Config`] if the authentication settings are invalid, or would implicitly allow
+    /// unauthenticated remote access.
     pub(crate) fn try_new(
         config: &Config,
         listen: SocketAddr,
@@ -110,7 +110,7 @@ fn directory(url: &str) -> Result<Url, StartError> {
 }
 
 impl Rest {
-    /// What links begin with: as configured, else as the client wrote it.
+    /// The base URL of links: as configured, or else from the request's host.
     fn base(&self, host: Option<&str>) -> String {
         match (&self.public_endpoint, host) {
             (Some(endpoint), _) => endpoint.clone(),

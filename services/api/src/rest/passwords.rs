@@ -10,13 +10,14 @@ use bessemer_access::Refusal;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
-/// bcrypt is slow on purpose: what is being checked at once must leave processors to others.
+/// bcrypt is slow by design, so concurrent checks must not take all cores.
 const CHECKS_AT_ONCE: usize = 2;
 
-/// Passwords that were right are not checked again while the file says the same; so many are remembered.
-const REMEMBERED_MAX: usize = 1024;
+/// The capacity of the cache of verified passwords. An entry is valid until the user's hash
+/// changes.
+const CACHED_MAX: usize = 1024;
 
-/// A digest of a password that was right, with the line of the file that it was right for.
+/// A digest of a verified password and its htpasswd entry.
 type Proof = [u8; 32];
 
 /// An htpasswd file.
@@ -24,14 +25,14 @@ type Proof = [u8; 32];
 pub(super) struct Passwords {
     file: PathBuf,
     checks: Arc<Semaphore>,
-    /// By user. Salted, so that what is remembered cannot be looked up.
+    /// Keyed by user. Salted against precomputed tables.
     proven: Mutex<HashMap<String, Proof>>,
     salt: [u8; 16],
 }
 
 impl Passwords {
     /// # Errors
-    /// What is wrong with the file.
+    /// If the file is unreadable or invalid.
     pub(super) fn open(file: &Path) -> Result<Self, String> {
         let text = bessemer_runtime::text::read(file)
             .map_err(|error| format!("cannot be read: {error}"))?;
@@ -44,7 +45,8 @@ impl Passwords {
         })
     }
 
-    /// The user whose password this is. One that was not seen to be right before is an `attempt`, which may be one too many.
+    /// Returns the user if the password is correct. An uncached password first calls `attempt`,
+    /// which applies the rate limit.
     pub(super) async fn user(
         &self,
         authorization: Option<&str>,
@@ -63,14 +65,14 @@ impl Passwords {
             return Ok(None);
         }
         let mut proven = self.proven.lock().unwrap_or_else(PoisonError::into_inner);
-        if proven.len() >= REMEMBERED_MAX {
+        if proven.len() >= CACHED_MAX {
             proven.clear();
         }
         proven.insert(user.clone(), proof);
         Ok(Some(user))
     }
 
-    /// The hash of a user's password. Read each time, so that who is taken out of the file is out at once.
+    /// A user's password hash. The file is read each time, so that a removal takes effect at once.
     async fn hash(&self, user: &str) -> Option<String> {
         let text = tokio::fs::read(&self.file)
             .await
@@ -104,7 +106,7 @@ impl Passwords {
     }
 }
 
-/// Every line is a user and a bcrypt hash, as Ironic wants them.
+/// Checks that every line has a user and a bcrypt hash, as Ironic requires.
 fn check_file(text: &str) -> Result<(), String> {
     let lines = bessemer_runtime::text::entries(text);
     let mut users = 0;
@@ -139,7 +141,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_the_right_password_opens() {
+    async fn accepts_only_correct_password() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let line = |password: &str| format!("admin:{}\n", bcrypt::hash(password, 4).unwrap());
         std::fs::write(file.path(), line("a:b")).unwrap();
@@ -148,7 +150,7 @@ mod tests {
             let header = format!("Basic {}", BASE64.encode(text));
             passwords.user(Some(&header), || Ok(())).await.unwrap()
         };
-        // The second time from what is remembered.
+        // The second check uses the cache.
         for _ in 0..2 {
             assert_eq!(user("admin:a:b").await.as_deref(), Some("admin"));
         }
@@ -159,11 +161,11 @@ mod tests {
             assert_eq!(passwords.user(Some(wrong), || Ok(())).await, Ok(None), "{wrong}");
         }
         assert_eq!(passwords.user(None, || Ok(())).await, Ok(None));
-        // A new password is the only one from the moment that it is in the file.
+        // A new password invalidates the old one at once.
         std::fs::write(file.path(), line("new")).unwrap();
         assert_eq!(user("admin:a:b").await, None);
         assert_eq!(user("admin:new").await.as_deref(), Some("admin"));
-        // Who guesses too often is not told whether it was right; whose password is known is let in all the same.
+        // Over the rate limit, a guess is not checked, but a cached password is still accepted.
         let too_often = async |text: &str| {
             let (what, allowed) = ("x".to_owned(), "few".to_owned());
             let refusal = Refusal::TooMany {

@@ -1,4 +1,4 @@
-//! RFC 6902 patches of resources, applied to what the client sees of them.
+//! RFC 6902 patches, applied to the client's view of a resource.
 
 use axum::http::StatusCode;
 use json_patch::PatchOperation;
@@ -10,15 +10,14 @@ use super::fault::Fault;
 /// Most operations of a patch; more than any resource has fields and keys.
 pub(super) const OPERATIONS_MAX: usize = 1000;
 
-/// How often a patch is applied anew when the resource was changed between its being read and written.
+/// The most attempts to apply a patch under concurrent updates.
 const ATTEMPTS_MAX: u32 = 10;
 
-/// A patch that was read.
 pub(super) struct Patch(json_patch::Patch);
 
 impl Patch {
     /// # Errors
-    /// [`Fault`] when it is none, too long, or holds what Ironic does not take.
+    /// [`Fault`] if the patch is malformed, too long, or has an operation that Ironic rejects.
     pub(super) fn read(patch: Value) -> Result<Self, Fault> {
         let patch: json_patch::Patch = serde_json::from_value(patch).map_err(|error| {
             Fault::bad_request(format!("the body is not a JSON patch (RFC 6902): {error}"))
@@ -45,16 +44,16 @@ impl Patch {
         })
     }
 
-    /// What it says of these fields alone.
+    /// Keeps only the operations on these fields.
     pub(super) fn of_fields(mut self, fields: &[&str]) -> Self {
         self.0.0.retain(|operation| fields.contains(&field(operation).as_str()));
         self
     }
 
-    /// The resource as it is to be.
+    /// Returns the patched resource.
     pub(super) fn apply(&self, before: Map<String, Value>) -> Result<Map<String, Value>, Fault> {
         let mut after = Value::Object(before);
-        // Half a patch harms nobody: what it was applied to is a copy.
+        // A partial failure is harmless, because the patch is applied to a copy.
         json_patch::patch_unsafe(&mut after, &self.0)
             .map_err(|error| Fault::bad_request(format!("the patch cannot be applied: {error}")))?;
         match after {
@@ -64,9 +63,9 @@ impl Patch {
     }
 }
 
-/// Reads, changes and writes a resource by `attempt` until nobody else has changed it in between, maybe another field. Each attempt is
-/// told a name of its own for its command: the outcome of one stays what it was.
-pub(super) async fn until_unrivalled<T, F>(attempt: impl Fn(String) -> F) -> Result<T, Fault>
+/// Retries a read-modify-write `attempt` on version conflicts. Each attempt gets a distinct part
+/// for its command id, because the ledger replays an id's first outcome.
+pub(super) async fn retry_on_conflict<T, F>(attempt: impl Fn(String) -> F) -> Result<T, Fault>
 where
     F: Future<Output = Result<T, Fault>>,
 {
@@ -79,7 +78,8 @@ where
     attempt(ATTEMPTS_MAX.to_string()).await
 }
 
-/// Refuses what could make a resource larger or deeper than bodies may be: `copy` and `move`, and places far down.
+/// Rejects operations that could exceed a body's size or depth limit: `copy`, `move` and deep
+/// paths.
 fn check(operation: &PatchOperation) -> Result<(), Fault> {
     let path = operation.path();
     let wrong = |what: &str| Err(Fault::bad_request(format!("the patch {what} `{path}`")));
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_grows_beyond_what_was_sent() {
+    fn rejects_patches_that_amplify_size() {
         let deep = format!("/extra{}", "/a".repeat(DEPTH_MAX));
         for wrong in [
             json!([{"op": "copy", "from": "/extra", "path": "/extra/a"}]),

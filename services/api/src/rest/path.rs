@@ -11,7 +11,8 @@ use crate::operations::{resource, template};
 /// From this version on, `.json` is part of a name.
 const LITERAL_SUFFIX_SINCE: u16 = 91;
 
-/// The path with its suffix. It identifies a retry, even if the name that it ends in is gone by then.
+/// The path with its suffix. It identifies a retry, even if the name that it ends in is gone by
+/// then.
 #[derive(Debug, Clone)]
 pub(super) struct LiteralPath(pub(super) String);
 

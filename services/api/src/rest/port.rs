@@ -10,13 +10,13 @@ use bessemer_proto::v1;
 use bessemer_wire::port;
 
 use super::Shared;
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::collection::{Collection, PORTS_OF_GROUP_SINCE, Test, node_of, of_node, page};
 use super::fault::Fault;
 use super::portgroup::Portgroups;
 use super::query::Query;
 use super::resource::{Field, Resource};
-use super::shown::{Shown, optional, text};
+use super::shown::{FieldValue, optional, text};
 use super::value::Fields;
 use crate::operations::port::PORTS;
 use crate::operations::resource::Kind;
@@ -28,18 +28,18 @@ type F = Field<Port>;
 
 const FIELDS: &[F] = &[
     F::uuid(1),
-    F::new("address", 1, |it, _| Shown::Name(&it.spec.address)).summary().settable(),
+    F::new("address", 1, |it, _| FieldValue::Name(&it.spec.address)).summary().settable(),
     F::node_uuid(1),
     F::new("extra", 1, |it, context| {
         match context.view(it.spec.node).map(|view| view.extra_of(&it.spec)) {
             Some(Cow::Owned(extra)) => extra.into(),
-            Some(Cow::Borrowed(_)) | None => Shown::Object(&it.spec.extra),
+            Some(Cow::Borrowed(_)) | None => FieldValue::Object(&it.spec.extra),
         }
     })
     .unsortable()
     .settable(),
     F::new("pxe_enabled", 19, |it, _| it.spec.pxe_enabled.into()).settable(),
-    F::new("local_link_connection", 19, |it, _| Shown::Object(&it.spec.local_link_connection))
+    F::new("local_link_connection", 19, |it, _| FieldValue::Object(&it.spec.local_link_connection))
         .unsortable()
         .settable(),
     F::new("portgroup_uuid", 24, |it, _| optional(it.spec.portgroup.as_ref())).settable(),
@@ -103,7 +103,7 @@ impl Collection for Ports {
 /// `GET /v1/portgroups/{portgroup}/ports`
 pub(super) async fn of_group(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     uri: axum::http::Uri,
     Path(group): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,

@@ -10,7 +10,7 @@ use super::collection::{Collection, Test, node_of, of_node};
 use super::fault::Fault;
 use super::query::Query;
 use super::resource::{Field, Resource};
-use super::shown::{Links, Shown, optional, text};
+use super::shown::{FieldValue, Links, optional, text};
 use super::value::Fields;
 use crate::operations::portgroup::PORTGROUPS;
 use crate::operations::resource::Kind;
@@ -29,9 +29,11 @@ const FIELDS: &[F] = &[
     F::node_uuid(SINCE),
     F::new("standalone_ports_supported", SINCE, |it, _| it.spec.standalone_ports_supported.into())
         .settable(),
-    F::new("extra", SINCE, |it, _| Shown::Object(&it.spec.extra)).unsortable().settable(),
+    F::new("extra", SINCE, |it, _| FieldValue::Object(&it.spec.extra)).unsortable().settable(),
     F::new("mode", 26, |it, _| it.spec.mode.as_str().into()).settable(),
-    F::new("properties", 26, |it, _| Shown::Object(&it.spec.properties)).unsortable().settable(),
+    F::new("properties", 26, |it, _| FieldValue::Object(&it.spec.properties))
+        .unsortable()
+        .settable(),
     F::new("physical_network", 102, |it, _| text(&it.spec.physical_network)).settable(),
     F::new("category", 103, |it, _| text(&it.spec.category)).settable(),
     F::created_at(SINCE),

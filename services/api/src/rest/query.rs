@@ -1,15 +1,15 @@
-//! What stands behind the question mark.
+//! Query string parsing.
 
 use std::collections::BTreeMap;
 
 use super::fault::Fault;
 
-/// The parameters of a request. Each is taken once; what is left over is not known and refused.
+/// A request's parameters. Each is taken once, and any that remain are rejected as unknown.
 #[derive(Debug)]
 pub(super) struct Query(BTreeMap<String, String>);
 
 impl Query {
-    /// The last one counts of a parameter that is there several times.
+    /// If a parameter is repeated, the last value wins.
     pub(super) fn new(pairs: Vec<(String, String)>) -> Self {
         Self(pairs.into_iter().collect())
     }
@@ -28,12 +28,12 @@ impl Query {
         self.take(name).map(number).transpose()
     }
 
-    /// A parameter that is true or false, in the words that Ironic takes for that.
+    /// A boolean parameter, in any spelling that Ironic accepts.
     pub(super) fn take_flag(&mut self, name: &str) -> Result<Option<bool>, Fault> {
         self.take(name).map(|text| flag(name, &text)).transpose()
     }
 
-    /// Refuses what nobody took.
+    /// Rejects the parameters that were not taken.
     pub(super) fn finish(self) -> Result<(), Fault> {
         match self.0.keys().next() {
             None => Ok(()),
@@ -42,7 +42,7 @@ impl Query {
     }
 }
 
-/// oslo's words for true and false.
+/// Parses a boolean as oslo does.
 pub(super) fn flag(name: &str, text: &str) -> Result<bool, Fault> {
     Ok(crate::operations::instance_info::values::flag(name, text)?)
 }
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_takes_is_refused_by_name() {
+    fn rejects_unknown_parameter_by_name() {
         let pairs = [("limit", "5"), ("detail", "Yes"), ("colour", "red")];
         let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let mut query = Query::new(pairs.to_vec());

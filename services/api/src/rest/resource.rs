@@ -1,21 +1,21 @@
-//! Resources as tables of fields: which are shown to whom, and which a client can set.
+//! Resources as tables of fields, with their visibility and writability.
 
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::State;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::resource::{Resource as Kept, Spec};
+use bessemer_domain::model::resource::{Resource as StoredResource, Spec};
 use bessemer_domain::queries::access::View;
 
 use super::answer;
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::fault::Fault;
 use super::json::Json;
 use super::query::Query;
-use super::shown::{Links, Shown};
+use super::shown::{FieldValue, Links};
 use super::version::Microversion;
 
-/// Most resources are shorter, with all their fields.
+/// The initial buffer size, enough for most resources with all fields.
 pub(super) const ITEM_BYTES_USUAL: usize = 4 << 10;
 
 /// Since this version a caller can say which fields it wants.
@@ -24,11 +24,11 @@ const FIELDS_SINCE: u16 = 8;
 /// Since this version `detail=true` does what `/detail` does.
 const DETAIL_SINCE: u16 = 43;
 
-/// What a resource is shown by.
+/// The context for rendering a resource.
 #[derive(Clone, Copy)]
 pub(super) struct Context<'a> {
     pub(super) state: &'a State,
-    pub(super) asked: &'a Asked,
+    pub(super) asked: &'a RequestContext,
 }
 
 impl<'a> Context<'a> {
@@ -38,13 +38,13 @@ impl<'a> Context<'a> {
     }
 }
 
-/// How a field's value is found.
-type Show<T> = for<'a> fn(&'a T, &Context<'a>) -> Shown<'a>;
+/// A field's accessor.
+type Show<T> = for<'a> fn(&'a T, &Context<'a>) -> FieldValue<'a>;
 
 /// One field of a resource.
 pub(super) struct Field<T: 'static> {
     pub(super) name: &'static str,
-    /// The version of the API that it came with.
+    /// The microversion that introduced the field.
     pub(super) since: u16,
     pub(super) show: Show<T>,
     pub(super) set: Settable,
@@ -52,7 +52,7 @@ pub(super) struct Field<T: 'static> {
     pub(super) summary: bool,
 }
 
-/// When a client may say what a field is to be.
+/// When a client may set a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Settable {
     Never,
@@ -65,12 +65,12 @@ impl<T> Field<T> {
         Self { name, since, show, set: Settable::Never, sortable: true, summary: false }
     }
 
-    /// What a client says at creation, and may change.
+    /// Allows setting the field at creation and in updates.
     pub(super) const fn settable(self) -> Self {
         Self { set: Settable::Always, ..self }
     }
 
-    /// What no list can be sorted by.
+    /// Forbids sorting by the field.
     pub(super) const fn unsortable(self) -> Self {
         Self { sortable: false, ..self }
     }
@@ -81,23 +81,23 @@ impl<T> Field<T> {
     }
 }
 
-/// What all resources have that are what their callers say of them.
-impl<S: Spec + 'static> Field<Kept<S>> {
+/// The fields common to all spec-only resources.
+impl<S: Spec + 'static> Field<StoredResource<S>> {
     pub(super) const fn uuid(since: u16) -> Self {
-        let uuid = Self::new("uuid", since, |it, _| Shown::Name(&it.id));
+        let uuid = Self::new("uuid", since, |it, _| FieldValue::Name(&it.id));
         Self { set: Settable::AtCreation, ..uuid.summary() }
     }
 
     pub(super) const fn node_uuid(since: u16) -> Self {
         let node = Self::new("node_uuid", since, |it, _| match it.spec.node() {
-            Some(node) => Shown::Made(node.to_string().into()),
-            None => Shown::Nothing,
+            Some(node) => FieldValue::Made(node.to_string().into()),
+            None => FieldValue::Nothing,
         });
         Self { set: Settable::AtCreation, ..node }
     }
 
     pub(super) const fn created_at(since: u16) -> Self {
-        Self::new("created_at", since, |it, _| Shown::At(it.created_at))
+        Self::new("created_at", since, |it, _| FieldValue::At(it.created_at))
     }
 
     pub(super) const fn updated_at(since: u16) -> Self {
@@ -107,10 +107,10 @@ impl<S: Spec + 'static> Field<Kept<S>> {
 
 /// A kind of resource.
 pub(super) struct Resource<T: 'static> {
-    /// Where it is under `/v1`; the last word is its name in lists.
+    /// The path under `/v1`. Its last segment is the key in list responses.
     pub(super) name: &'static str,
     pub(super) fields: &'static [Field<T>],
-    /// What tells one from the others.
+    /// An item's unique key.
     pub(super) key: fn(&T) -> String,
     /// The version of the API that takes `detail=true`.
     pub(super) detail_since: u16,
@@ -128,12 +128,12 @@ impl<T> Resource<T> {
         Self { name, fields, key, detail_since: DETAIL_SINCE }
     }
 
-    /// All that a version has.
+    /// All fields of a microversion.
     pub(super) fn all(&self, version: Microversion) -> Columns<T> {
         self.fields.iter().filter(|field| field.since <= version.0).collect()
     }
 
-    /// Those that are named, as `fields=a,b`.
+    /// The fields named by `fields=a,b`.
     pub(super) fn named(&self, names: &str, version: Microversion) -> Result<Columns<T>, Fault> {
         if version.0 < FIELDS_SINCE {
             return Err(Fault::since("`fields`", FIELDS_SINCE));
@@ -163,14 +163,18 @@ impl<T> Resource<T> {
     }
 
     /// The fields of one resource: those asked for, or all.
-    pub(super) fn columns(&self, query: &mut Query, asked: &Asked) -> Result<Columns<T>, Fault> {
+    pub(super) fn columns(
+        &self,
+        query: &mut Query,
+        asked: &RequestContext,
+    ) -> Result<Columns<T>, Fault> {
         match query.take("fields") {
             Some(names) => self.named(&names, asked.version),
             None => Ok(self.all(asked.version)),
         }
     }
 
-    /// An answer with one of them.
+    /// A response with one item.
     pub(super) fn answer(
         &self,
         status: StatusCode,
@@ -183,7 +187,7 @@ impl<T> Resource<T> {
         answer::written(status, json.into_bytes())
     }
 
-    /// Writes some fields of one, and its links.
+    /// Writes an item's selected fields and its links.
     pub(super) fn write(
         &self,
         item: &T,

@@ -1,14 +1,14 @@
-//! The documents by which clients find out what is served: `/` and `/v1`.
+//! The discovery documents `/` and `/v1`.
 
 use axum::response::Response;
 use serde_json::{Value, json};
 
 use super::answer;
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::shown::Links;
 use super::version::Microversion;
 
-/// What `/v1` names, and the version of the API that it came with.
+/// The resources that `/v1` links to, each with its first microversion.
 const RESOURCES: &[(&str, u16)] = &[
     ("allocations", 52),
     ("chassis", 1),
@@ -29,7 +29,7 @@ const RESOURCES: &[(&str, u16)] = &[
 ];
 
 /// `GET /`
-pub(super) async fn index(asked: Asked) -> Response {
+pub(super) async fn index(asked: RequestContext) -> Response {
     answer::ok(&json!({
         "name": "OpenStack Ironic API",
         "description": "Bessemer provisions bare metal; this is Ironic's API to it.",
@@ -39,7 +39,7 @@ pub(super) async fn index(asked: Asked) -> Response {
 }
 
 /// `GET /v1`
-pub(super) async fn v1(asked: Asked) -> Response {
+pub(super) async fn v1(asked: RequestContext) -> Response {
     let mut document = json!({
         "id": "v1",
         "links": [{ "href": format!("{}/v1/", asked.base), "rel": "self" }],
@@ -55,7 +55,7 @@ pub(super) async fn v1(asked: Asked) -> Response {
     answer::ok(&document)
 }
 
-fn version(asked: &Asked) -> Value {
+fn version(asked: &RequestContext) -> Value {
     json!({
         "id": "v1",
         "links": [{ "href": format!("{}/v1/", asked.base), "rel": "self" }],

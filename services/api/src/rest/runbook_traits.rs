@@ -7,7 +7,7 @@ use bessemer_domain::State;
 use bessemer_domain::model::node::JsonMap;
 use serde_json::{Value, json};
 
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::body::Body;
 use super::collection::{Collection, rewrite};
 use super::fault::Fault;
@@ -21,7 +21,7 @@ const WHAT: &str = "traits of runbooks";
 /// `GET /v1/runbooks/{runbook}/traits`
 pub(super) async fn list(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(runbook): Path<String>,
 ) -> Result<Response, Fault> {
     asked.version.has(WHAT, RUNBOOK_TRAITS_SINCE)?;
@@ -32,7 +32,7 @@ pub(super) async fn list(
 /// `PUT /v1/runbooks/{runbook}/traits`
 pub(super) async fn replace(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(runbook): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
@@ -46,7 +46,7 @@ pub(super) async fn replace(
 /// `DELETE /v1/runbooks/{runbook}/traits`
 pub(super) async fn clear(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(runbook): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
@@ -56,17 +56,17 @@ pub(super) async fn clear(
 /// `PUT /v1/runbooks/{runbook}/traits/{trait}`
 pub(super) async fn add(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path((runbook, word)): Path<(String, String)>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
     change(&rest, &asked, &runbook, &body, |traits| traits.push(word.clone())).await
 }
 
-/// `DELETE /v1/runbooks/{runbook}/traits/{trait}`: one that it does not have is as good as removed, as in Ironic.
+/// `DELETE /v1/runbooks/{runbook}/traits/{trait}`: succeeds for an absent trait, as in Ironic.
 pub(super) async fn remove(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path((runbook, word)): Path<(String, String)>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
@@ -75,7 +75,7 @@ pub(super) async fn remove(
 
 async fn change(
     rest: &Shared,
-    asked: &Asked,
+    asked: &RequestContext,
     runbook: &str,
     body: &Body,
     edit: impl Fn(&mut Vec<String>) + Sync,

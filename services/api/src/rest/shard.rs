@@ -1,11 +1,11 @@
-//! Shards: the parts of the fleet that clients share among them.
+//! Shards, by which clients partition the fleet.
 
 use std::collections::BTreeMap;
 
 use axum::response::Response;
 use serde_json::{Value, json};
 
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::fault::Fault;
 use super::{Shared, answer};
 use crate::operations::api::Freshness;
@@ -13,7 +13,7 @@ use crate::operations::api::Freshness;
 const SINCE: u16 = 82;
 
 /// `GET /v1/shards`
-pub(super) async fn list(rest: Shared, asked: Asked) -> Result<Response, Fault> {
+pub(super) async fn list(rest: Shared, asked: RequestContext) -> Result<Response, Fault> {
     if asked.version.0 < SINCE {
         return Err(Fault::not_found(format!("shards need version 1.{SINCE} of the API")));
     }
@@ -22,7 +22,7 @@ pub(super) async fn list(rest: Shared, asked: Asked) -> Result<Response, Fault> 
     for node in state.nodes() {
         *counts.entry(&node.spec.shard).or_default() += 1;
     }
-    // Nodes that are in none are counted too, as in Ironic.
+    // Nodes without a shard are counted too, as in Ironic.
     let name = |name: &str| if name.is_empty() { Value::Null } else { name.into() };
     let shards: Vec<_> = counts
         .iter()

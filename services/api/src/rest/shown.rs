@@ -1,4 +1,4 @@
-//! Values of fields as clients see them, written as JSON straight from the state: a list of a thousand nodes has some sixty
+//! Field values, serialized directly from the state: a list of a thousand nodes has about sixty
 //! thousand.
 
 use std::fmt::{self, Display};
@@ -9,28 +9,27 @@ use serde::{Serialize, Serializer};
 use serde_json::Value;
 use time::UtcDateTime;
 
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::json::Json;
 
-/// What a field holds.
+/// A field's value.
 #[derive(Default)]
-pub(super) enum Shown<'a> {
-    /// Null.
+pub(super) enum FieldValue<'a> {
     #[default]
     Nothing,
     Flag(bool),
     Text(&'a str),
-    /// What is written as a text, such as an id.
+    /// Serialized as a string, such as an id.
     Name(&'a dyn Display),
     Object(&'a JsonMap),
     At(Timestamp),
     Links(Links<'a>),
-    /// What had to be put together.
+    /// A computed value.
     Made(Value),
 }
 
-impl Shown<'_> {
-    /// Writes what `Serialize` does, the frequent kinds more quickly.
+impl FieldValue<'_> {
+    /// Equivalent to `Serialize`, but faster for the common variants.
     pub(super) fn write<'j>(&self, json: &'j mut Json) -> &'j mut Json {
         match self {
             Self::Nothing => json.raw("null"),
@@ -40,7 +39,7 @@ impl Shown<'_> {
         }
     }
 
-    /// The same, to compare and to change.
+    /// Converts to an owned value, for sorting and patching.
     pub(super) fn into_value(self) -> Value {
         match self {
             Self::Made(value) => value,
@@ -49,7 +48,7 @@ impl Shown<'_> {
     }
 }
 
-impl Serialize for Shown<'_> {
+impl Serialize for FieldValue<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Nothing => serializer.serialize_unit(),
@@ -64,76 +63,77 @@ impl Serialize for Shown<'_> {
     }
 }
 
-/// Ironic has null where there is nothing.
-pub(super) fn optional<T: Display>(value: Option<&T>) -> Shown<'_> {
-    value.map_or(Shown::Nothing, |value| Shown::Name(value))
+/// Ironic shows an absent value as null.
+pub(super) fn optional<T: Display>(value: Option<&T>) -> FieldValue<'_> {
+    value.map_or(FieldValue::Nothing, |value| FieldValue::Name(value))
 }
 
-/// Ironic has null where the core has an empty text.
-pub(super) fn text(text: &str) -> Shown<'_> {
-    if text.is_empty() { Shown::Nothing } else { Shown::Text(text) }
+/// Ironic has null where the core has an empty string.
+pub(super) fn text(text: &str) -> FieldValue<'_> {
+    if text.is_empty() { FieldValue::Nothing } else { FieldValue::Text(text) }
 }
 
-/// A list of texts.
-pub(super) fn texts(items: impl IntoIterator<Item: ToString>) -> Shown<'static> {
-    Shown::Made(items.into_iter().map(|item| item.to_string()).collect())
+/// A list of strings.
+pub(super) fn texts(items: impl IntoIterator<Item: ToString>) -> FieldValue<'static> {
+    FieldValue::Made(items.into_iter().map(|item| item.to_string()).collect())
 }
 
-impl From<bool> for Shown<'_> {
+impl From<bool> for FieldValue<'_> {
     fn from(flag: bool) -> Self {
         Self::Flag(flag)
     }
 }
 
-impl From<Option<bool>> for Shown<'_> {
+impl From<Option<bool>> for FieldValue<'_> {
     fn from(flag: Option<bool>) -> Self {
         flag.map_or(Self::Nothing, Self::Flag)
     }
 }
 
-impl From<u32> for Shown<'_> {
+impl From<u32> for FieldValue<'_> {
     fn from(number: u32) -> Self {
         Self::Made(number.into())
     }
 }
 
-impl<'a> From<&'a str> for Shown<'a> {
+impl<'a> From<&'a str> for FieldValue<'a> {
     fn from(text: &'a str) -> Self {
         Self::Text(text)
     }
 }
 
-impl<'a> From<Option<&'a str>> for Shown<'a> {
+impl<'a> From<Option<&'a str>> for FieldValue<'a> {
     fn from(text: Option<&'a str>) -> Self {
         text.map_or(Self::Nothing, Self::Text)
     }
 }
 
-impl From<JsonMap> for Shown<'_> {
+impl From<JsonMap> for FieldValue<'_> {
     fn from(object: JsonMap) -> Self {
         Self::Made(object.into())
     }
 }
 
-impl From<Value> for Shown<'_> {
+impl From<Value> for FieldValue<'_> {
     fn from(value: Value) -> Self {
         Self::Made(value)
     }
 }
 
-impl From<Option<Timestamp>> for Shown<'_> {
+impl From<Option<Timestamp>> for FieldValue<'_> {
     fn from(at: Option<Timestamp>) -> Self {
         at.map_or(Self::Nothing, Self::At)
     }
 }
 
-impl<'a> From<Links<'a>> for Shown<'a> {
+impl<'a> From<Links<'a>> for FieldValue<'a> {
     fn from(links: Links<'a>) -> Self {
         Self::Links(links)
     }
 }
 
-/// A point in time as Ironic writes it: by Python's `isoformat`, which leaves out a fraction that is zero.
+/// A point in time as Ironic writes it: by Python's `isoformat`, which leaves out a fraction that
+/// is zero.
 fn ironic_time(at: Timestamp) -> String {
     let since = std::time::Duration::from_micros(at.as_micros());
     let at =
@@ -160,16 +160,16 @@ fn ironic_time(at: Timestamp) -> String {
     String::from_utf8(text).expect("digits and marks")
 }
 
-/// The two links that Ironic gives to everything.
+/// The `self` and `bookmark` links of every Ironic resource.
 pub(super) struct Links<'a> {
-    pub(super) asked: &'a Asked,
+    pub(super) asked: &'a RequestContext,
     pub(super) path: String,
 }
 
 impl Links<'_> {
-    /// Writes what `Serialize` does.
+    /// Equivalent to `Serialize`.
     pub(super) fn write<'j>(&self, json: &'j mut Json) -> &'j mut Json {
-        let Self { asked: Asked { base, .. }, path } = self;
+        let Self { asked: RequestContext { base, .. }, path } = self;
         json.raw(r#"[{"href":"#).text(&[base, "/v1/", path]).raw(r#","rel":"self"},"#);
         json.raw(r#"{"href":"#).text(&[base, "/", path]).raw(r#","rel":"bookmark"}]"#)
     }
@@ -177,7 +177,7 @@ impl Links<'_> {
 
 impl Serialize for Links<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self { asked: Asked { base, .. }, path } = self;
+        let Self { asked: RequestContext { base, .. }, path } = self;
         [
             Link { href: format_args!("{base}/v1/{path}"), rel: "self" },
             Link { href: format_args!("{base}/{path}"), rel: "bookmark" },
@@ -198,16 +198,16 @@ mod tests {
 
     #[test]
     fn times_are_written_as_ironic_does() {
-        let at = |micros| Shown::At(Timestamp::from_micros(micros)).into_value();
+        let at = |micros| FieldValue::At(Timestamp::from_micros(micros)).into_value();
         assert_eq!(at(1_700_000_000_000_000), "2023-11-14T22:13:20+00:00");
         assert_eq!(at(1_700_000_000_120_000), "2023-11-14T22:13:20.120000+00:00");
     }
 
     #[test]
-    fn nothing_is_null() {
+    fn serializes_absent_values_as_null() {
         assert_eq!(text("").into_value(), Value::Null);
         assert_eq!(optional(None::<&String>).into_value(), Value::Null);
-        assert_eq!(Shown::from(None::<bool>).into_value(), Value::Null);
+        assert_eq!(FieldValue::from(None::<bool>).into_value(), Value::Null);
         assert_eq!(texts(["a", "b"]).into_value(), serde_json::json!(["a", "b"]));
     }
 }

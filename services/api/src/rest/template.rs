@@ -1,6 +1,6 @@
-//! Deploy templates and runbooks: the same lists of steps, told in two ways.
+//! Deploy templates and runbooks: two representations of a list of steps.
 
-use super::asked::Asked;
+use super::asked::RequestContext;
 
 use bessemer_domain::model::node::Trait;
 use bessemer_domain::model::template::{Template, TemplateKind, TemplateSpec};
@@ -14,7 +14,7 @@ use super::fault::Fault;
 use super::node::steps::{requested, steps_of};
 use super::query::Query;
 use super::resource::{Field, Resource};
-use super::shown::{Shown, text, texts};
+use super::shown::{FieldValue, text, texts};
 use super::value::{self, Fields};
 
 use crate::operations::resource::Kind;
@@ -39,7 +39,7 @@ const DEPLOY_TEMPLATE: Resource<Template> = Resource::new(
         F::new("steps", DEPLOY_TEMPLATES_SINCE, |it, _| steps(&it.spec).into())
             .unsortable()
             .settable(),
-        F::new("extra", DEPLOY_TEMPLATES_SINCE, |it, _| Shown::Object(&it.spec.extra))
+        F::new("extra", DEPLOY_TEMPLATES_SINCE, |it, _| FieldValue::Object(&it.spec.extra))
             .unsortable()
             .settable(),
         F::created_at(DEPLOY_TEMPLATES_SINCE),
@@ -61,7 +61,7 @@ const RUNBOOK: Resource<Template> = Resource::new(
         F::new("traits", RUNBOOK_TRAITS_SINCE, |it, _| texts(&it.spec.traits))
             .unsortable()
             .settable(),
-        F::new("extra", RUNBOOKS_SINCE, |it, _| Shown::Object(&it.spec.extra))
+        F::new("extra", RUNBOOKS_SINCE, |it, _| FieldValue::Object(&it.spec.extra))
             .unsortable()
             .settable(),
         F::created_at(RUNBOOKS_SINCE),
@@ -113,7 +113,7 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
     const WRITES_ARE_405: bool = true;
 
     /// Before runbooks had traits, their names had to be traits.
-    fn check_new(fields: &Fields, asked: &Asked) -> Result<(), Fault> {
+    fn check_new(fields: &Fields, asked: &RequestContext) -> Result<(), Fault> {
         if asked.version.0 < RUNBOOK_TRAITS_SINCE {
             fields
                 .text("name")?
@@ -146,7 +146,7 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
         let is_current = state.feature_level() >= FeatureLevel::MATCHES_IRONIC;
         let given = steps_of("steps", fields.get("steps"))?;
         let (orders, steps) = match found.filter(|found| steps(found) == *fields.get("steps")) {
-            // As they were shown, with masks for their secrets.
+            // The client sent the steps back unchanged, with their secrets masked.
             Some(found) => (found.orders.clone(), template::spec_to_proto(found).steps),
             None if IS_RUNBOOK => ordered(given)?,
             None => (
@@ -192,7 +192,7 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
     }
 }
 
-/// A runbook's steps come by their `order`.
+/// Sorts a runbook's steps by `order`.
 fn ordered(steps: &[Value]) -> Result<(Vec<u32>, Vec<v1::RequestedStep>), Fault> {
     let mut ordered = Vec::new();
     for step in steps {

@@ -1,4 +1,4 @@
-//! Values as clients write them, read as what a field is to be. Null says no more than silence.
+//! Parses JSON values into field types. `null` is treated as absent.
 
 use bessemer_domain::model::node::JsonMap;
 use bessemer_wire::json;
@@ -9,7 +9,7 @@ use super::fault::Fault;
 use super::query;
 pub(super) use crate::operations::instance_info::values::{texts, whole};
 
-/// A text; empty for null.
+/// A string; empty for null.
 pub(super) fn text(field: &str, value: &Value) -> Result<String, Fault> {
     match value {
         Value::Null => Ok(String::new()),
@@ -18,7 +18,7 @@ pub(super) fn text(field: &str, value: &Value) -> Result<String, Fault> {
     }
 }
 
-/// True or false, in the words that Ironic takes for that; none for null.
+/// A boolean in any spelling that Ironic accepts; `None` for null.
 pub(super) fn flag(field: &str, value: &Value) -> Result<Option<bool>, Fault> {
     match value {
         Value::Null => Ok(None),
@@ -37,7 +37,7 @@ pub(super) fn object(field: &str, value: &Value) -> Result<JsonMap, Fault> {
     }
 }
 
-/// What a client says of a resource.
+/// A resource's fields in a request.
 #[derive(Debug)]
 pub(super) struct Fields(pub(super) Map<String, Value>);
 
@@ -46,7 +46,7 @@ impl Fields {
         self.0.get(field).unwrap_or(&Value::Null)
     }
 
-    /// Refuses other fields than these; null is as good as absent.
+    /// Rejects unknown fields, unless they are null.
     pub(super) fn only(&self, known: &[&str]) -> Result<(), Fault> {
         let is_other = |(field, value): &(&String, &Value)| {
             !value.is_null() && !known.contains(&field.as_str())
@@ -65,7 +65,7 @@ impl Fields {
         flag(field, self.get(field))
     }
 
-    /// A whole number, or a text that reads as one.
+    /// An integer, or a string that holds one.
     pub(super) fn number(&self, field: &str) -> Result<Option<u32>, Fault> {
         let value = self.get(field);
         if value.is_null() {

@@ -1,4 +1,4 @@
-//! Microversions: which of Ironic's API versions a request is answered in.
+//! Negotiation of Ironic's API microversions.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ const VERSION: HeaderName = HeaderName::from_static("x-openstack-ironic-api-vers
 const VERSION_MIN: HeaderName = HeaderName::from_static("x-openstack-ironic-api-minimum-version");
 const VERSION_MAX: HeaderName = HeaderName::from_static("x-openstack-ironic-api-maximum-version");
 
-/// OpenStack's newer header for the same: `baremetal 1.81`.
+/// OpenStack's newer version header, such as `baremetal 1.81`.
 const SERVICE_VERSION: HeaderName = HeaderName::from_static("openstack-api-version");
 
 /// A version `1.N` of Ironic's API.
@@ -21,12 +21,12 @@ const SERVICE_VERSION: HeaderName = HeaderName::from_static("openstack-api-versi
 pub(super) struct Microversion(pub(super) u16);
 
 impl Microversion {
-    /// The one that a request without a version gets.
+    /// The default for a request without a version.
     pub(super) const MIN: Self = Self(1);
-    /// That of Ironic 39.
+    /// The newest microversion of Ironic 39.
     pub(super) const MAX: Self = Self(115);
 
-    /// Refuses what came with a later version as if there were no such path, as Ironic does. `what` is a plural.
+    /// Returns 404 for a feature of a later microversion, as Ironic does. `what` is a plural.
     pub(super) fn has(self, what: &str, since: u16) -> Result<(), Fault> {
         if self.0 >= since {
             return Ok(());
@@ -41,7 +41,7 @@ impl Microversion {
             .filter(|_| headers.contains_key(VERSION) || headers.contains_key(SERVICE_VERSION))
     }
 
-    /// What a request asks for.
+    /// Parses the requested microversion.
     fn asked(headers: &HeaderMap) -> Result<Self, Fault> {
         let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
         let of_service = text(SERVICE_VERSION).and_then(|it| it.trim().strip_prefix("baremetal "));
@@ -70,7 +70,7 @@ impl fmt::Display for Microversion {
     }
 }
 
-/// Finds the version of a request, refuses those there are not, and tells the range with every answer.
+/// Rejects unsupported microversions, and adds the supported range to every response.
 pub(super) async fn negotiate(mut request: Request, next: Next) -> Response {
     let version = Microversion::asked(request.headers());
     let answered = version.as_ref().ok().copied();
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_read_and_others_refused() {
+    fn parses_microversions_and_rejects_unsupported_ones() {
         assert_eq!(Microversion::asked(&HeaderMap::new()).unwrap(), Microversion::MIN);
         let cases = [
             ("1.1", Some(1)),

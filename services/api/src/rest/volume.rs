@@ -1,4 +1,4 @@
-//! Volumes that nodes have over a network: their connectors, and their targets.
+//! Connectors and targets of nodes' network volumes.
 
 use axum::extract::Path;
 use axum::response::Response;
@@ -12,12 +12,12 @@ use bessemer_proto::v1;
 use bessemer_wire::{mask, volume};
 use serde_json::json;
 
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::collection::{Collection, node_of};
 use super::fault::Fault;
 use super::node::reference;
 use super::resource::{Field, Resource};
-use super::shown::{Links, Shown};
+use super::shown::{FieldValue, Links};
 use super::value::Fields;
 use super::{Shared, answer};
 use crate::operations::api::Freshness;
@@ -27,21 +27,22 @@ use crate::operations::volume::{CONNECTORS, TARGETS};
 const SINCE: u16 = 32;
 
 /// `GET /v1/volume`
-pub(super) async fn index(asked: Asked) -> Result<Response, Fault> {
+pub(super) async fn index(asked: RequestContext) -> Result<Response, Fault> {
     document(&asked, "volume")
 }
 
 /// `GET /v1/nodes/{node}/volume`
 pub(super) async fn of(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
     reference(&node)?.find(&rest.api.state(Freshness::Latest).await?)?;
     document(&asked, &format!("nodes/{node}/volume"))
 }
 
-/// Refuses to change the volumes of a machine that is on, or about to be. Ironic's clients match the words.
+/// Refuses to change the volumes of a machine that is on, or about to be. Ironic's clients match
+/// the words.
 fn check_not_running(state: &State, node: NodeId, action: &str) -> Result<(), Fault> {
     let power = state.node(node).and_then(|node| {
         node.power.request.as_ref().map(|request| request.target.state()).or(node.power.state)
@@ -54,7 +55,7 @@ fn check_not_running(state: &State, node: NodeId, action: &str) -> Result<(), Fa
     Ok(())
 }
 
-fn document(asked: &Asked, path: &str) -> Result<Response, Fault> {
+fn document(asked: &RequestContext, path: &str) -> Result<Response, Fault> {
     if asked.version.0 < SINCE {
         return Err(Fault::not_found(format!("volumes need version 1.{SINCE} of the API")));
     }
@@ -78,7 +79,7 @@ const CONNECTOR_FIELDS: &[C] = &[
     C::new("connector_id", SINCE, |it, _| it.spec.connector_id.as_str().into())
         .summary()
         .settable(),
-    C::new("extra", SINCE, |it, _| Shown::Object(&it.spec.extra)).unsortable().settable(),
+    C::new("extra", SINCE, |it, _| FieldValue::Object(&it.spec.extra)).unsortable().settable(),
     C::created_at(SINCE),
     C::updated_at(SINCE),
 ];
@@ -127,7 +128,7 @@ const TARGET_FIELDS: &[T] = &[
     T::new("properties", SINCE, |it, _| mask::masked(&it.spec.properties).into())
         .unsortable()
         .settable(),
-    T::new("extra", SINCE, |it, _| Shown::Object(&it.spec.extra)).unsortable().settable(),
+    T::new("extra", SINCE, |it, _| FieldValue::Object(&it.spec.extra)).unsortable().settable(),
     T::created_at(SINCE),
     T::updated_at(SINCE),
 ];

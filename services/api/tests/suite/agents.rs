@@ -41,7 +41,7 @@ async fn expecting_agent(api: &Running) -> v1::Node {
 }
 
 #[tokio::test]
-async fn an_agent_gets_the_token_of_its_boot_and_nobody_else_does() {
+async fn lookup_issues_one_token_per_boot() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     let node = expecting_agent(&api).await;
@@ -77,7 +77,7 @@ async fn an_agent_gets_the_token_of_its_boot_and_nobody_else_does() {
 }
 
 #[tokio::test]
-async fn an_agent_that_draws_its_token_can_repeat_a_lookup_whose_answer_was_lost() {
+async fn lookup_with_own_token_is_idempotent() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     expecting_agent(&api).await;
@@ -90,7 +90,7 @@ async fn an_agent_that_draws_its_token_can_repeat_a_lookup_whose_answer_was_lost
 }
 
 #[tokio::test]
-async fn a_machine_that_is_not_known_or_ambiguous_is_told_so() {
+async fn lookup_rejects_unknown_or_ambiguous_machine() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     let unknown = v1::LookupRequest { mac_addresses: vec![MAC.into()], ..Default::default() };
@@ -110,7 +110,7 @@ async fn a_machine_that_is_not_known_or_ambiguous_is_told_so() {
 }
 
 #[tokio::test]
-async fn a_machine_that_nobody_has_enrolled_becomes_a_node_where_that_is_wanted() {
+async fn discovery_enrolls_unknown_machine() {
     let dir = tempfile::tempdir().unwrap();
     let wanted = |config: &mut bessemer_api::Config| config.discovery_driver = Some("fake".into());
     let api = Running::start_by(dir.path(), wanted).await;
@@ -122,7 +122,7 @@ async fn a_machine_that_nobody_has_enrolled_becomes_a_node_where_that_is_wanted(
     };
     let endless = v1::LookupRequest { system_uuid: "6b1c".repeat(17), ..machine.clone() };
     assert_eq!(reason(&lookup(&api, endless).await.unwrap_err()), "INVALID_FIELD");
-    // It is a node now, and nothing is to be done on it.
+    // The machine now has a node, which expects no agent.
     for _attempt in 0..2 {
         let refused = lookup(&api, machine.clone()).await.unwrap_err();
         assert_eq!(reason(&refused), "AGENT_NOT_EXPECTED");

@@ -1,4 +1,4 @@
-//! Allocations: given once, found by what machines have, given back.
+//! Creating, matching and releasing allocations.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -29,7 +29,7 @@ fn node_of(allocation: &v1::Allocation) -> &str {
     &allocation.status.as_ref().unwrap().node_id
 }
 
-/// What brings a machine from nothing to `available`, as its user and its conductor would send it.
+/// The commands of a user and a conductor that create a node and make it `available`.
 fn life(api: &Running, number: usize) -> Vec<CommandBody> {
     let node = NodeId::new(Uuid::from_u128(0x1000 + number as u128));
     let spec = NodeSpec {
@@ -79,7 +79,7 @@ async fn fleet(api: &Running) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_machines_are_given_to_a_thousand_at_once_and_none_twice() {
+async fn concurrent_allocations_get_distinct_nodes() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     fleet(&api).await;
@@ -106,7 +106,7 @@ async fn a_thousand_machines_are_given_to_a_thousand_at_once_and_none_twice() {
 }
 
 #[tokio::test]
-async fn an_allocation_gets_what_it_asks_for_and_gives_it_back() {
+async fn allocates_matching_node_and_releases_it() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     for (name, traits, owner) in [
@@ -146,7 +146,7 @@ async fn an_allocation_gets_what_it_asks_for_and_gives_it_back() {
         v1::AllocationSpec { candidate_nodes: vec!["nobody".into()], ..Default::default() };
     let unknown = v1::CreateAllocationRequest { spec: Some(unknown), ..request("x", "gold") };
     assert_eq!(refusal(api.client.create_allocation(unknown)).await.reason, "NODE_NOT_FOUND");
-    // A node of the allocation's name comes before one that has been offered longer.
+    // A node with the allocation's name is preferred to one that has been available longer.
     let named = api.client.create_allocation(request("plain", "gold")).await.unwrap();
     assert_eq!(node_of(&named), id("plain").await);
 

@@ -20,7 +20,7 @@ async fn online(api: &Running) -> bool {
 }
 
 #[tokio::test]
-async fn a_conductor_that_falls_silent_is_expired_and_one_that_speaks_is_not() {
+async fn expires_only_conductors_without_heartbeats() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::start_with(dir.path(), LEASE_MILLISECONDS).await;
     assert!(!api.heartbeat(Vec::new()).await, "it must register first");
@@ -63,7 +63,7 @@ async fn progress_is_shown_while_its_step_runs() {
 }
 
 #[tokio::test]
-async fn a_replica_is_the_state_and_then_every_event() {
+async fn replication_sends_state_then_events() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     api.create("n").await;
@@ -99,7 +99,7 @@ async fn a_replica_is_the_state_and_then_every_event() {
         let Some(Update::Events(batch)) = stream.message().await.unwrap().unwrap().update else {
             panic!("a replica that resumes needs no state");
         };
-        // An empty batch is a sign of life.
+        // An empty batch is a keepalive.
         if let Some(first) = batch.events.first() {
             break first.revision;
         }

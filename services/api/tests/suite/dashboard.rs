@@ -1,4 +1,4 @@
-//! The dashboard, as a browser asks for it.
+//! The dashboard, through a browser's requests.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::rollouts::request;
 
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// What somebody may have put where text is shown.
+/// An HTML injection payload.
 const HOSTILE: &str = "</td><script>alert(1)</script><img src=x onerror=alert(1)>";
 
 const PAGES: [&str; 7] = ["/", "/doctor", "/stuck", "/rollouts", "/images", "/cluster", "/events"];
@@ -61,7 +61,7 @@ impl Stream {
         Self { answer, heard: String::new() }
     }
 
-    /// What was heard when `wanted` is among it.
+    /// Reads until `wanted` arrives, and returns the text received.
     async fn until(&mut self, wanted: &str) -> String {
         let hearing = async {
             while !self.heard.contains(wanted) {
@@ -76,7 +76,7 @@ impl Stream {
 }
 
 #[tokio::test]
-async fn every_page_keeps_to_a_policy_that_forbids_foreign_and_inline_code() {
+async fn pages_comply_with_content_security_policy() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::with_conductor(dir.path()).await;
     running.create("m1").await;
@@ -102,7 +102,7 @@ async fn every_page_keeps_to_a_policy_that_forbids_foreign_and_inline_code() {
 }
 
 #[tokio::test]
-async fn files_are_kept_by_browsers_only_in_the_version_of_their_page() {
+async fn assets_are_cacheable_only_for_matching_version() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::start(dir.path()).await;
     let page = running.page("/").await.1;
@@ -122,7 +122,7 @@ async fn files_are_kept_by_browsers_only_in_the_version_of_their_page() {
 }
 
 #[tokio::test]
-async fn what_people_wrote_is_shown_as_text() {
+async fn escapes_user_input() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::with_conductor(dir.path()).await;
     let mut request = new_node("m1");
@@ -186,7 +186,7 @@ async fn the_search_neither_shows_nor_matches_the_secrets_of_a_bmc_address() {
 }
 
 #[tokio::test]
-async fn a_form_does_what_it_says_once_and_only_when_it_is_ours() {
+async fn forms_are_idempotent_and_same_origin_only() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::with_conductor(dir.path()).await;
     let id = id_of(&running.create("m1").await);
@@ -210,7 +210,7 @@ async fn a_form_does_what_it_says_once_and_only_when_it_is_ours() {
     }
     let node = running.get("m1").await;
     assert_eq!(state_of(&node), "verifying");
-    // Enrolled, given an operation, moved, given a plan: the second time did nothing.
+    // Four events: enrollment, operation, transition and plan. The repeat added none.
     assert_eq!(node.version, 4);
     assert!(running.page("/events").await.1.contains("dashboard/127.0.0.1"));
 
@@ -223,7 +223,7 @@ async fn a_form_does_what_it_says_once_and_only_when_it_is_ours() {
 }
 
 #[tokio::test]
-async fn a_rollout_is_followed_and_steered_on_its_page() {
+async fn rollout_page_shows_progress_and_runs_actions() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::with_conductor(dir.path()).await;
     running.create("m1").await;
@@ -278,7 +278,7 @@ async fn incomplete_deployment_is_refused_with_the_labels_of_the_form() {
 }
 
 #[tokio::test]
-async fn the_map_is_told_of_every_change() {
+async fn map_stream_reports_every_change() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::with_conductor(dir.path()).await;
     let mut live = Stream::open(&running, "/fleet/live").await;
@@ -292,7 +292,7 @@ async fn the_map_is_told_of_every_change() {
     let state = fleet["rows"][0][3].as_u64().unwrap();
     assert_eq!(fleet["states"][state as usize]["name"], "available");
     live.until(&format!("[\"{id}\",\"m1\",{}", fleet["rows"][0][2])).await;
-    // A page that goes on where it was is told the rest, unless that was in another history.
+    // A resumed stream gets the remaining changes, unless its tip is from another history.
     let status = running.client.get_status(v1::GetStatusRequest {}).await.unwrap();
     let from = |hash: &[u8]| {
         format!("/fleet/live?revision={}&hash={}", status.revision, hex::encode(hash))
@@ -301,7 +301,7 @@ async fn the_map_is_told_of_every_change() {
     let heard = Stream::open(&running, &from(&status.hash)).await.until(&other).await;
     assert!(!heard.contains("event: begin") && !heard.contains(&id), "{heard}");
     Stream::open(&running, &from(&[0; 32])).await.until("event: begin").await;
-    // The ring moves: any node may have another conductor now.
+    // The ring changes, so any node may have another conductor.
     let drain = v1::DrainConductorRequest {
         conductor: CONDUCTOR.into(),
         force: true,
@@ -350,7 +350,7 @@ async fn a_nodes_page_follows_its_progress() {
 }
 
 #[tokio::test]
-async fn events_are_found_by_what_is_known_of_them_page_by_page() {
+async fn event_search_filters_and_paginates() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::with_conductor(dir.path()).await;
     for number in 0..120 {

@@ -1,4 +1,4 @@
-//! Wrong input: each answered with an error that names field and value, and nothing changed.
+//! Invalid input changes nothing, and its error names the field and the value.
 
 use bessemer_proto::v1;
 
@@ -66,7 +66,7 @@ async fn an_image_that_cannot_be_verified_is_refused_before_anything_is_appended
 }
 
 #[tokio::test]
-async fn an_illegal_verb_says_what_would_be_legal() {
+async fn illegal_verb_error_lists_allowed_verbs() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     api.create("n").await;
@@ -79,7 +79,7 @@ async fn an_illegal_verb_says_what_would_be_legal() {
 }
 
 #[tokio::test]
-async fn what_does_not_exist_is_named() {
+async fn not_found_error_names_the_resource() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     let id = "0192f1a6-0000-7000-8000-000000000001";
@@ -100,7 +100,7 @@ async fn what_does_not_exist_is_named() {
 }
 
 #[tokio::test]
-async fn a_node_that_cannot_be_made_is_refused_by_its_field() {
+async fn create_node_names_the_invalid_field() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     api.create("taken").await;

@@ -51,7 +51,7 @@ async fn a_watch_replays_history_and_follows_without_a_gap() {
 }
 
 #[tokio::test]
-async fn a_filtered_watch_still_tells_how_far_it_is() {
+async fn filtered_watch_reports_scanned_revision() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     api.create("a").await;
@@ -77,7 +77,7 @@ async fn a_filtered_watch_still_tells_how_far_it_is() {
 }
 
 #[tokio::test]
-async fn a_watch_of_one_node_begins_anywhere_and_follows() {
+async fn node_watch_resumes_from_any_revision() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     api.create("a").await;

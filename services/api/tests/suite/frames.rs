@@ -1,4 +1,4 @@
-//! Who does not speak as the protocols want: too long, broken off, or something else altogether.
+//! Protocol violations: oversized, truncated and malformed input.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use tower::ServiceExt;
 
 use crate::member::Running;
 
-/// What a client begins with, and its empty settings (RFC 9113, 3.4).
+/// The client preface and an empty SETTINGS frame (RFC 9113, 3.4).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// Frame types (RFC 9113, 6).
@@ -22,7 +22,7 @@ const HEADERS: u8 = 1;
 const GOAWAY: u8 = 7;
 
 #[tokio::test]
-async fn frames_that_are_none_end_their_connection_alone() {
+async fn malformed_frames_close_only_their_connection() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::start(dir.path()).await;
     let frame = |length: usize, kind: u8, stream: u32, payload: &[u8]| {
@@ -37,7 +37,7 @@ async fn frames_that_are_none_end_their_connection_alone() {
         let answer = said(&running.address, &[PREFACE, &sent].concat()).await;
         assert!(reason(&answer).is_some_and(|error| error > 0), "{what}: {answer:?}");
     }
-    // No preface at all, on every face.
+    // No preface, on every listener.
     for face in [&running.address, &running.rest, &running.dashboard, &running.metrics] {
         for sent in
             [&[0xff; 64][..], b"\x16\x03\x01\x02\0\x01\0\x01\xfc", b"GET / HTTP/9.9\r\n\r\n"]
@@ -45,7 +45,7 @@ async fn frames_that_are_none_end_their_connection_alone() {
             said(face, sent).await;
         }
     }
-    // A head without an end.
+    // Unterminated headers.
     let endless =
         [b"GET / HTTP/1.1\r\nHost: localhost\r\nX: ".as_slice(), &[b'a'; 1 << 20]].concat();
     for face in [&running.rest, &running.dashboard, &running.metrics] {
@@ -61,7 +61,7 @@ async fn frames_that_are_none_end_their_connection_alone() {
 }
 
 #[tokio::test]
-async fn messages_that_are_none_are_refused() {
+async fn rejects_malformed_messages() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::start(dir.path()).await;
     let message = |compressed: u8, length: u32, payload: &[u8]| {
@@ -88,7 +88,7 @@ async fn messages_that_are_none_are_refused() {
     running.stop().await;
 }
 
-/// What a face answers before it closes the connection, as it must.
+/// Returns a listener's response, and checks that it closes the connection.
 async fn said(face: &str, sent: &[u8]) -> Vec<u8> {
     let mut connection = TcpStream::connect(face.trim_start_matches("http://")).await.unwrap();
     // It may close before all is written.
@@ -101,7 +101,7 @@ async fn said(face: &str, sent: &[u8]) -> Vec<u8> {
     answer
 }
 
-/// The code of the error that ended a connection, by the frame that says so.
+/// The error code of the GOAWAY frame.
 fn reason(mut frames: &[u8]) -> Option<u32> {
     while let [a, b, c, kind, rest @ ..] = frames {
         let length = usize::try_from(u32::from_be_bytes([0, *a, *b, *c])).ok()?;

@@ -1,4 +1,4 @@
-//! Inspection rules, and what a node lacks.
+//! Inspection rules and node validation.
 
 use bessemer_proto::v1;
 use prost_types::{Value, value::Kind};
@@ -23,7 +23,7 @@ fn rule(name: &str, priority: u32, op: &str) -> v1::InspectionRuleSpec {
 }
 
 #[tokio::test]
-async fn rules_are_made_listed_in_their_order_replaced_and_forgotten() {
+async fn creates_lists_replaces_and_deletes_rules() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     let create = |spec| v1::CreateInspectionRuleRequest {
@@ -65,7 +65,7 @@ async fn rules_are_made_listed_in_their_order_replaced_and_forgotten() {
 }
 
 #[tokio::test]
-async fn a_node_is_told_what_it_lacks_for_a_deployment() {
+async fn validate_reports_missing_deployment_requirements() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     api.client.create_node(new_node("n")).await.unwrap();

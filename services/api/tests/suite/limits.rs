@@ -1,4 +1,4 @@
-//! Who asks too much at once.
+//! Rate limits.
 
 use std::num::NonZeroU32;
 
@@ -12,7 +12,7 @@ use crate::member::Running;
 const LIMIT: &str = "rate_limits.people allows 2 requests a second and 3 at once";
 
 #[tokio::test]
-async fn who_asks_too_much_is_told_when_to_come_back() {
+async fn rate_limit_returns_retry_delay() {
     bessemer_runtime::install_tls_provider();
     let dir = tempfile::tempdir().unwrap();
     let number = |number| NonZeroU32::new(number).unwrap();
@@ -40,7 +40,7 @@ async fn who_asks_too_much_is_told_when_to_come_back() {
     assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
     assert!(status.message().contains(LIMIT), "{status}");
 
-    // Our own client waits as it is told, and conductors are not held up.
+    // Our client honours the retry delay, and conductors are not throttled.
     for _ in 0..3 {
         running.client.get_status(GetStatusRequest {}).await.unwrap();
     }

@@ -1,4 +1,4 @@
-//! A real member on a real ledger, asked over gRPC and HTTP on loopback.
+//! Tests of a real member and ledger, over gRPC and HTTP on loopback.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

@@ -1,4 +1,4 @@
-//! A member alone in its cluster, and what tests ask of it.
+//! A single-member cluster, with helpers for tests.
 
 use std::future::Future;
 use std::path::Path;
@@ -16,30 +16,30 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
 use uuid::Uuid;
 
-/// How long anything may take on a busy machine before a test gives up.
+/// The timeout of any wait, generous for a busy machine.
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// The conductor that tests speak for.
+/// The conductor that the tests simulate.
 pub(crate) const CONDUCTOR: &str = "conductor-1";
 
-/// Where it says that it listens.
+/// Its advertised address.
 pub(crate) const CONDUCTOR_ADDRESS: &str = "http://127.0.0.1:7000";
 
 const ANY: &str = "127.0.0.1:0";
 
-/// Silent conductors are not the subject of most tests.
+/// Long enough that no lease expires during a test.
 const LEASE_MILLISECONDS: u32 = 600_000;
 
 pub(crate) struct Running {
     pub(crate) client: Client,
     pub(crate) incarnation: Incarnation,
-    /// Where its dashboard is.
+    /// The dashboard's URL.
     pub(crate) dashboard: String,
-    /// Where Ironic's REST API is.
+    /// The URL of Ironic's REST API.
     pub(crate) rest: String,
-    /// Where its metrics are.
+    /// The metrics URL.
     pub(crate) metrics: String,
-    /// Where gRPC is.
+    /// The gRPC URL.
     pub(crate) address: String,
     handle: Handle,
     shutdown: CancellationToken,
@@ -55,7 +55,7 @@ impl Running {
         Self::start_by(data_dir, lease).await
     }
 
-    /// With a configuration that is changed before it starts.
+    /// Starts a member with a modified configuration.
     pub(crate) async fn start_by(data_dir: &Path, change: impl FnOnce(&mut Config)) -> Self {
         let only = Member { id: 1, address: "127.0.0.1:1".into() };
         let mut config = Config {
@@ -138,7 +138,7 @@ impl Running {
         self.command(CommandBody::RegisterConductor { conductor, registration }).await.unwrap();
     }
 
-    /// What a conductor would send.
+    /// Submits a command as the conductor.
     pub(crate) async fn command(&self, body: CommandBody) -> Outcome {
         let command = Command::new(
             CommandId::new(Uuid::new_v4()),

@@ -1,4 +1,4 @@
-//! Membership over the API: what is wrong is named, what was done is found done.
+//! Membership changes: validation and idempotency.
 
 use bessemer_proto::v1;
 use tonic::Code;
@@ -6,7 +6,7 @@ use tonic::Code;
 use crate::member::{Running, refusal};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_are_answered_with_the_members() {
+async fn membership_change_returns_the_members() {
     let dir = tempfile::tempdir().unwrap();
     let member = Running::start(dir.path()).await;
     let add = v1::AddMemberRequest { id: 2, address: "127.0.0.1:2".into() };
@@ -26,7 +26,7 @@ async fn changes_are_answered_with_the_members() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_is_refused_with_its_reason() {
+async fn rejects_invalid_membership_change() {
     let dir = tempfile::tempdir().unwrap();
     let member = Running::start(dir.path()).await;
     let client = &member.client;
@@ -63,7 +63,7 @@ async fn what_cannot_be_is_refused_with_its_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_and_a_backup_are_taken_from_the_member_that_is_asked() {
+async fn snapshot_and_backup_use_the_called_member() {
     let dir = tempfile::tempdir().unwrap();
     let member = Running::with_conductor(dir.path()).await;
     member.create("m1").await;

@@ -1,4 +1,4 @@
-//! What monitoring asks a member for.
+//! A member's metrics and health checks.
 
 use crate::member::Running;
 

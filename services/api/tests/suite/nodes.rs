@@ -43,7 +43,7 @@ async fn a_node_is_found_by_name_and_by_id_with_its_ports() {
 }
 
 #[tokio::test]
-async fn lists_come_in_pages_and_filtered() {
+async fn list_paginates_and_filters() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     for number in 0..7 {
@@ -91,7 +91,7 @@ async fn lists_come_in_pages_and_filtered() {
 }
 
 #[tokio::test]
-async fn an_update_changes_what_its_mask_names_and_no_secret_by_its_mask() {
+async fn update_follows_field_mask_and_keeps_masked_secrets() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     let info = |fields: &[(&str, &str)]| {
@@ -127,7 +127,7 @@ async fn an_update_changes_what_its_mask_names_and_no_secret_by_its_mask() {
 }
 
 #[tokio::test]
-async fn disks_are_erased_as_the_configuration_says_where_the_caller_does_not() {
+async fn erase_devices_defaults_to_configuration() {
     let dir = tempfile::tempdir().unwrap();
     let wanted = |config: &mut bessemer_api::Config| config.erase_devices = true;
     let api = Running::start_by(dir.path(), wanted).await;
@@ -163,7 +163,7 @@ async fn a_stale_version_is_refused_and_nothing_changes() {
 }
 
 #[tokio::test]
-async fn a_repeated_command_answers_with_the_first_outcome() {
+async fn retry_returns_first_outcome() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     let create = v1::CreateNodeRequest { command_id: command_id(), ..new_node("n") };
@@ -172,7 +172,7 @@ async fn a_repeated_command_answers_with_the_first_outcome() {
     assert_eq!(api.client.create_node(create.clone()).await.unwrap(), first);
     assert_eq!(api.revision().await, revision, "a repeat has no second effect");
 
-    // A rejection is an outcome too, and stays one when the reason for it is gone.
+    // A rejection is replayed too, even after its cause is gone.
     let provide = v1::NodeVerbRequest { command_id: command_id(), ..verb("n") };
     assert_eq!(
         refusal(api.client.provide_node(provide.clone())).await.reason,
@@ -181,11 +181,11 @@ async fn a_repeated_command_answers_with_the_first_outcome() {
     api.make_available("n").await;
     assert_eq!(refusal(api.client.provide_node(provide)).await.reason, "ILLEGAL_TRANSITION");
 
-    // The same id for something else is a mistake of the caller.
+    // Reusing the id for another request is an error.
     let other = v1::CreateNodeRequest { name: "m".into(), ..create };
     assert_eq!(Box::pin(refusal(api.client.create_node(other))).await.reason, "COMMAND_ID_REUSED");
 
-    // The name that the first attempt used means nothing any more.
+    // The retry succeeds although the name no longer exists.
     let delete = v1::DeleteNodeRequest { command_id: command_id(), node: "n".into(), version: 0 };
     api.client.delete_node(delete.clone()).await.unwrap();
     api.client.delete_node(delete).await.unwrap();
@@ -195,7 +195,7 @@ async fn a_repeated_command_answers_with_the_first_outcome() {
 }
 
 #[tokio::test]
-async fn power_and_maintenance_are_asked_for() {
+async fn sets_power_and_maintenance() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     api.create("n").await;

@@ -1,11 +1,11 @@
-//! Port groups over gRPC. Other resources that are what their callers say of them are changed by the same code.
+//! Port groups over gRPC. The other spec-only resources use the same code.
 
 use bessemer_proto::v1;
 
 use crate::member::{Running, command_id, new_node, refusal};
 
 #[tokio::test]
-async fn a_change_that_is_repeated_is_one_whatever_names_mean_by_then() {
+async fn retry_is_idempotent_after_names_change() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     let node = api.client.create_node(new_node("n")).await.unwrap().metadata.unwrap().id;

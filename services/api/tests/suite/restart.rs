@@ -1,4 +1,4 @@
-//! What a member keeps when it is stopped and started, and what it tells of itself.
+//! A member's status, and its state across restarts.
 
 use bessemer_proto::v1;
 use futures::StreamExt;
@@ -9,7 +9,7 @@ use tonic_health::pb::health_client::HealthClient;
 use crate::member::{Running, command_id, new_node, refusal};
 
 #[tokio::test]
-async fn a_restarted_member_has_everything_and_repeats_outcomes() {
+async fn restart_preserves_state_and_outcomes() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     let create = v1::CreateNodeRequest { command_id: command_id(), ..new_node("n") };
@@ -50,7 +50,7 @@ async fn a_member_that_stops_ends_its_watches_and_does_not_wait_for_them() {
 }
 
 #[tokio::test]
-async fn a_member_tells_its_health_and_its_place() {
+async fn reports_health_and_cluster_status() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::start(dir.path()).await;
     let mut health = HealthClient::new(api.channel());
@@ -90,7 +90,7 @@ async fn a_configuration_that_cannot_work_is_refused() {
 }
 
 #[tokio::test]
-async fn without_an_image_cache_a_wrong_image_is_still_told_apart() {
+async fn rejects_invalid_image_without_an_image_cache() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::start(dir.path()).await;
     let image = v1::ImageSpec { source: "https://images/a.qcow2".into(), ..Default::default() };

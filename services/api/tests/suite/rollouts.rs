@@ -1,4 +1,4 @@
-//! Rollouts over gRPC: planned, begun once, steered, listed; and what is refused.
+//! Rollouts over gRPC: planning, idempotent creation, control, listing and validation.
 
 use bessemer_domain::model::node::StepResult;
 use bessemer_proto::v1;
@@ -31,7 +31,7 @@ fn states(rollout: &v1::Rollout) -> Vec<(&str, &str)> {
 }
 
 #[tokio::test]
-async fn a_rollout_is_planned_begun_once_steered_and_ended() {
+async fn plans_starts_controls_and_ends_rollout() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     for name in ["m1", "m2", "new"] {
@@ -78,7 +78,7 @@ fn by(kind: &Kind) -> v1::HealthCheck {
 }
 
 #[tokio::test]
-async fn whoever_knows_reports_whether_a_node_is_well() {
+async fn accepts_node_health_reports() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     api.create("m1").await;
@@ -117,7 +117,7 @@ async fn whoever_knows_reports_whether_a_node_is_well() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_rollout_is_named() {
+async fn rejects_invalid_rollout_with_details() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     api.create("m1").await;

@@ -1,4 +1,4 @@
-//! Deploy templates and runbooks, and what takes its steps from them.
+//! Deploy templates and runbooks, and the requests that use them.
 
 use bessemer_proto::v1;
 
@@ -23,7 +23,7 @@ fn planned(node: &v1::Node) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_cleaning_does_a_runbooks_steps_on_nodes_that_it_is_for() {
+async fn clean_runs_runbook_on_matching_nodes() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     let steps = vec![step("burn_in", None), step("reboot", None), step("erase_devices", None)];
@@ -79,7 +79,7 @@ async fn a_cleaning_does_a_runbooks_steps_on_nodes_that_it_is_for() {
 }
 
 #[tokio::test]
-async fn a_deployment_does_the_steps_of_the_templates_that_its_traits_mean() {
+async fn deploy_adds_template_steps_by_trait() {
     let dir = tempfile::tempdir().unwrap();
     let api = Running::with_conductor(dir.path()).await;
     let steps = vec![step("flash_nic", Some(95)), step("burn_in", Some(90))];
@@ -103,7 +103,7 @@ async fn a_deployment_does_the_steps_of_the_templates_that_its_traits_mean() {
         node: "n".into(),
         deployment: Some(v1::DeploymentSpec {
             deploy_interface: "custom-agent".into(),
-            // The request's own wins.
+            // The request's own step overrides the template's.
             deploy_steps: vec![step("burn_in", Some(60))],
             ..Default::default()
         }),

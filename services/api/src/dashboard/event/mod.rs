@@ -1,4 +1,4 @@
-//! The history of the cluster: searched, page by page, newest first.
+//! The event history, with search and pagination, newest first.
 
 mod search;
 
@@ -17,24 +17,24 @@ use super::Shared;
 use super::layout::{self, Page, Tab};
 use super::problem::Problem;
 
-/// Events of a page.
+/// Events per page.
 const PAGE: usize = 100;
 
-/// Events of an export; who wants all of history has `bessemer event export`.
+/// The limit of an export. `bessemer event export` has none.
 const EXPORTED_MAX: usize = 10_000;
 
-/// Characters of a text in a record that are shown: a config drive has millions.
+/// Longer strings in a record are truncated; a config drive has millions of characters.
 const TEXT_SHOWN_MAX: usize = 400;
 
-/// What is looked for, as the form has it. All that are given must hold.
+/// The search form. An event must match every field that is set.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Fields {
     /// Name or id of a node.
     node: String,
-    /// Type of event, or its beginning.
+    /// An event type, or a prefix of one.
     kind: String,
-    /// Part of who sent the command.
+    /// A substring of the command's actor.
     actor: String,
     /// Oldest and newest revision.
     from: String,
@@ -103,7 +103,7 @@ fn form(fields: &Fields) -> Markup {
     }
 }
 
-/// Beginnings that are of use; every type can be typed.
+/// Suggested prefixes. The field accepts any event type.
 const KINDS: [&str; 8] = [
     "node.provision_state_changed",
     "node.deployment_requested",
@@ -180,11 +180,11 @@ fn query(fields: &Fields, to: Option<u64>) -> String {
     encoded.collect::<Vec<_>>().join("&")
 }
 
-/// What an event means, in one line.
+/// A one-line summary of the event.
 pub(super) fn described(record: &EventRecord) -> String {
     let data = serde_json::to_value(&record.event).ok();
     let data = data.and_then(|event| event.get("data").cloned()).unwrap_or_default();
-    // A change of state tells what moved the node, too.
+    // A state change also shows its trigger.
     match &record.event {
         Event::ProvisionStateChanged { trigger, .. } => {
             format!("{} ({trigger})", words::describe(record.event.name(), &data))
@@ -193,7 +193,7 @@ pub(super) fn described(record: &EventRecord) -> String {
     }
 }
 
-/// A stored record to be read by a person: secrets masked, long texts cut.
+/// A stored record for display, with secrets masked and long strings truncated.
 pub(super) fn masked_text(stored: &[u8]) -> String {
     match event::masked_record(stored) {
         Ok(record) => {
@@ -225,14 +225,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_searched_for_survives_the_way_through_a_url() {
+    fn search_round_trips_through_url() {
         let fields = Fields { node: "a&b=c é".into(), from: "7".into(), ..Fields::default() };
         assert_eq!(query(&fields, Some(9)), "node=a%26b%3Dc%20%C3%A9&from=7&to=9");
         assert_eq!(query(&Fields::default(), None), "");
     }
 
     #[test]
-    fn a_record_is_shown_without_its_secrets_and_long_texts() {
+    fn masks_secrets_and_truncates_long_strings() {
         let long = "x".repeat(TEXT_SHOWN_MAX + 1);
         let stored = format!(r#"{{"a":{{"ipmi_password":"hunter2"}},"b":["{long}"]}}"#);
         let shown = masked_text(stored.as_bytes());

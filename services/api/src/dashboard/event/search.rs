@@ -1,4 +1,5 @@
-//! Finds events from the newest on backwards. The store reads forwards only: so in windows, each older than the last.
+//! Searches events from newest to oldest. The store only reads forwards, so the search reads
+//! successively older windows.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +15,9 @@ use crate::operations::reference::NodeReference;
 /// Events that are read at once.
 const WINDOW: u64 = 1000;
 
-/// Events that are looked at for one page, whether they match or not: bounds the work of a request.
+/// The most events scanned for one page, matching or not. Bounds the work of a request.
 const SCANNED_MAX: u64 = 20_000;
 
-/// What is looked for.
 pub(super) struct Search {
     subject: Option<Subject>,
     kind: String,
@@ -26,13 +26,12 @@ pub(super) struct Search {
     to: u64,
 }
 
-/// What was found.
 pub(super) struct Found {
     /// Newest first.
     pub(super) events: Vec<(EventRecord, StoredEvent)>,
-    /// The newest revision that was not looked at, if there may be more.
+    /// The newest revision not yet scanned, if there may be more matches.
     pub(super) older: Option<u64>,
-    /// Names of the nodes and rollouts that they are about.
+    /// Names of the nodes and rollouts that the events refer to.
     pub(super) names: BTreeMap<uuid::Uuid, String>,
 }
 
@@ -75,7 +74,8 @@ impl Search {
         Ok(found)
     }
 
-    /// The revisions of the same, newest first, and the newest one that was not looked at, if there may be more.
+    /// The revisions of the newest `count` matches, newest first, and the newest revision not yet
+    /// scanned, if there may be more.
     pub(super) fn revisions(
         &self,
         ledger: &Ledger,
@@ -83,13 +83,13 @@ impl Search {
         count: usize,
     ) -> Result<(Vec<Revision>, Option<u64>), Failure> {
         let (mut found, mut scanned) = (Vec::new(), 0);
-        // Places are revisions, or those in the subject's own history.
+        // A position is a revision or, with a subject, a sequence number in its history.
         let mut place = self.subject.as_ref().map_or(self.to, |it| state.version_of(it));
         while place > 0 {
             let begin = place.saturating_sub(WINDOW);
             let window = self.window(ledger, begin, place)?;
             if window.is_empty() {
-                // What is older is kept no more.
+                // Retention has deleted all older events.
                 break;
             }
             for (revision, matches) in window.into_iter().rev() {
@@ -109,7 +109,8 @@ impl Search {
         Ok((found, None))
     }
 
-    /// The events after the place `begin` up to `end`, oldest first, and whether they match. They may be large: none is kept.
+    /// The revisions at the positions after `begin` up to `end`, oldest first, and whether each
+    /// matches. The events are not retained, because they may be large.
     fn window(
         &self,
         ledger: &Ledger,
@@ -131,7 +132,7 @@ impl Search {
             for stored in batch {
                 let record = filter::record(&stored)?;
                 after = if self.subject.is_some() { record.sequence } else { record.revision.0 };
-                // Where some are kept no more, the next ones come, which are of a later window.
+                // If events were deleted, the read returns later ones, from another window.
                 if after <= end {
                     window.push((stored.revision, self.matches(&record)));
                 }
@@ -171,7 +172,6 @@ impl Found {
     }
 }
 
-/// The event of a revision.
 pub(super) fn read(ledger: &Ledger, revision: Revision) -> Result<Option<StoredEvent>, Failure> {
     let found = ledger.events_after(Revision(revision.0 - 1), 1).map_err(ledger_error::loading)?;
     Ok(found.into_iter().next())

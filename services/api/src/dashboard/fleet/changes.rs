@@ -1,7 +1,8 @@
-//! Rows of the map as nodes change.
+//! Streams the map's rows as nodes change.
 //!
-//! Follows the ledger's newest revision, at most so often; what happened in between is read from the store, and the nodes
-//! that it was about are sent as they are now. Whoever falls far behind is told to fetch all of them instead.
+//! The stream follows the ledger's tip at a limited rate, reads the intervening events from the
+//! store, and sends the current rows of their nodes. A client that falls far behind must fetch all
+//! rows again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,25 +21,25 @@ use super::view::View;
 use super::{attention, row};
 use crate::dashboard::{Dashboard, layout, live};
 
-/// Shortest time between two messages: what an eye takes for at once.
+/// The minimum interval between messages, short enough to appear immediate.
 const MESSAGE_EVERY: Duration = Duration::from_millis(150);
 
-/// Longest time between two looks at what no revision tells: charts, and where the member stands.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// The refresh interval of the charts and the member's status, which change without a revision.
+const POLL_PERIOD: Duration = Duration::from_secs(2);
 
-/// Events that are read for one message; who is further behind fetches all rows.
+/// The most events read for one message. A client that is further behind fetches all rows.
 const EVENTS_MAX: u64 = 5_000;
 
 /// The one field of a record that is needed.
 #[derive(Deserialize)]
-struct About {
+struct RecordSubject {
     subject: Subject,
 }
 
-/// Nodes that something happened to.
+/// The nodes that a range of events affects.
 enum Touched {
     Some(BTreeSet<NodeId>),
-    /// The ring moved, or too much happened to say what.
+    /// The ring changed, or there were too many events to read.
     Any,
 }
 
@@ -51,11 +52,11 @@ struct Follower {
     /// When the next message may be sent.
     not_before: Instant,
     looked_at: Instant,
-    /// What was sent of the sections last, so that only what changed is sent.
+    /// The sections as last sent, so that only changes are sent.
     sections: Vec<(&'static str, String)>,
 }
 
-/// What changes after `from`, up to which a page was told before; without it, from now on.
+/// Streams the changes after `from`, the last tip that the page received, or else from now on.
 pub(super) fn follow(
     dashboard: Arc<Dashboard>,
     from: Option<Tip>,
@@ -77,7 +78,7 @@ pub(super) fn follow(
         looked_at,
         sections,
     };
-    // Whatever happened before the stream began is in the rows that are fetched once it has.
+    // The page fetches all rows after `begin`, which covers earlier changes.
     let begin = from.is_none().then(|| live::event("begin", &json!(after)));
     let changes = unfold(follower, |mut follower| async move {
         let events = follower.next().await?;
@@ -86,7 +87,8 @@ pub(super) fn follow(
     stream::iter(begin).chain(changes.flatten())
 }
 
-/// Whether it is in this member's history. A cluster that was restored from a backup has other events by the same revisions.
+/// Whether `tip` is in this member's history. After a restore, the same revisions hold different
+/// events.
 fn is_known(dashboard: &Dashboard, tip: &Tip) -> bool {
     let before = Revision(tip.revision.0.saturating_sub(1));
     let found = dashboard.api.ledger.events_after(before, 1);
@@ -97,7 +99,7 @@ impl Follower {
     async fn next(&mut self) -> Option<Vec<Event>> {
         sleep_until(self.not_before).await;
         let after = self.after.revision;
-        let look = self.looked_at + LOOK_EVERY;
+        let look = self.looked_at + POLL_PERIOD;
         let moved = async {
             let tip = self.tips.wait_for(|tip| tip.revision > after).await;
             tip.map(|tip| *tip)
@@ -121,7 +123,7 @@ impl Follower {
         Some(events)
     }
 
-    /// The rows that events up to `tip` were about.
+    /// The rows affected by the events up to `tip`.
     fn rows(&self, tip: Tip) -> Event {
         let Touched::Some(nodes) = self.touched(tip.revision) else {
             return live::event("reset", &json!(tip));
@@ -150,9 +152,11 @@ impl Follower {
             };
             for stored in &batch {
                 match serde_json::from_slice(&stored.record) {
-                    Ok(About { subject: Subject::Node(id) }) => drop(nodes.insert(id)),
-                    Ok(About { subject: Subject::Conductor(_) }) | Err(_) => return Touched::Any,
-                    Ok(About { subject: Subject::Allocation(id) }) => {
+                    Ok(RecordSubject { subject: Subject::Node(id) }) => drop(nodes.insert(id)),
+                    Ok(RecordSubject { subject: Subject::Conductor(_) }) | Err(_) => {
+                        return Touched::Any;
+                    }
+                    Ok(RecordSubject { subject: Subject::Allocation(id) }) => {
                         let ledger = &self.dashboard.api.ledger;
                         nodes.extend(ledger.look(|state| state.allocation(id)?.outcome.node()));
                     }

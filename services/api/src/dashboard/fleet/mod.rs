@@ -47,11 +47,11 @@ fn passes(filter: &str, state: &ClusterState, node: &Node) -> bool {
     }
 }
 
-/// What is looked for.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Search {
-    /// Part of a name, id, MAC address, IP address, BMC address, image, reason, owner or allocation.
+    /// Part of a name, id, MAC address, IP address, BMC address, image, reason, owner or
+    /// allocation.
     q: String,
     /// A provision state, or one of [`FILTERS`].
     state: String,
@@ -127,7 +127,7 @@ pub(super) async fn snapshot(
     Ok((headers, made.unwrap_or_default()).into_response())
 }
 
-/// `GET /fleet/live`: rows as they change. The query says up to where the page was told before, if it was.
+/// `GET /fleet/live`: streams changed rows. To resume, the query gives the last tip received.
 pub(super) async fn live(
     from: Result<Query<Tip>, QueryRejection>,
     State(dashboard): Shared,

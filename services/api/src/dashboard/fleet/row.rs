@@ -1,4 +1,4 @@
-//! A node as the map has it: as little as a cell and a line need.
+//! The compact form of a node for the map and the table.
 
 use bessemer_domain::model::node::{HardwareType, Node, PowerState, ProvisionState};
 use bessemer_domain::queries::effects;
@@ -10,7 +10,7 @@ use super::attention;
 use super::view::View;
 use crate::dashboard::phase::Phase;
 
-/// The states that rows refer to by their place, and every row.
+/// All rows, and the list of states that they index.
 pub(super) fn snapshot(state: &State, view: &View) -> Value {
     let states: Vec<_> = ProvisionState::ALL
         .iter()

@@ -17,8 +17,8 @@ use crate::dashboard::problem::Problem;
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
 
-/// `POST /nodes/{node}/{action}`: does it, and leads back to the node. A refusal shows
-/// the form again.
+/// `POST /nodes/{node}/{action}`: runs the action and redirects to the node. A refusal shows the
+/// form again.
 pub(in crate::dashboard) async fn act(
     State(dashboard): Shared,
     Extension(who): Extension<Who>,

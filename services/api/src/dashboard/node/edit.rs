@@ -20,7 +20,7 @@ use crate::operations::caller::Requester;
 #[serde(default, deny_unknown_fields)]
 pub(in crate::dashboard) struct Fields {
     command_id: String,
-    /// Of the node when the form was shown.
+    /// The node's version when the form was rendered.
     version: u64,
     pub(super) name: String,
     pub(super) driver: String,
@@ -39,7 +39,7 @@ pub(in crate::dashboard) struct Fields {
     pub(super) fingerprint: String,
 }
 
-/// What the keys of a hardware type's BMC begin with.
+/// The prefix of a hardware type's BMC keys.
 fn prefix(driver: &str) -> Option<&'static str> {
     HardwareType::named(driver)?.key_prefix()
 }
@@ -133,7 +133,8 @@ pub(in crate::dashboard) async fn form(
     Ok(page(&dashboard, Some(&id), &fields, None))
 }
 
-/// `POST /nodes/{node}/edit`: changes the fields that differ. An empty password keeps the stored one.
+/// `POST /nodes/{node}/edit`: changes the fields that differ. An empty password keeps the stored
+/// one.
 pub(in crate::dashboard) async fn save(
     State(dashboard): Shared,
     Extension(who): Extension<Who>,

@@ -1,4 +1,4 @@
-//! The page that asks whether it is really meant, and for what else is needed.
+//! The page that confirms an action and asks for its parameters.
 
 use axum::Extension;
 use axum::extract::{Path, State};
@@ -11,18 +11,18 @@ use serde::Deserialize;
 use uuid::Uuid;
 
 use super::verb::Action;
-use super::{Known, found, known, panels, preview};
+use super::{NodeData, found, known, panels, preview};
 use crate::dashboard::image::prepared_names;
 use crate::dashboard::layout::{Page, Tab, input};
 use crate::dashboard::problem::Problem;
 use crate::dashboard::{Dashboard, Shared};
 
-/// All fields that any form has; those that a form has not are empty.
+/// The union of all forms' fields. Fields that a form lacks are empty.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::dashboard) struct Fields {
     pub(super) command_id: String,
-    /// Of a selection: their ids, separated by commas.
+    /// The ids of the selected nodes, separated by commas.
     pub(super) nodes: String,
     /// Limits the action to the nodes whose failed operation it repeats.
     pub(super) retry: bool,
@@ -45,7 +45,7 @@ pub(in crate::dashboard) struct Fields {
     pub(super) preview: bool,
     pub(super) reset_config_drive: bool,
     pub(super) reset_root_disk: bool,
-    /// Of a selection: whether the action also goes to nodes that have an allocation.
+    /// Whether a selection's action also applies to allocated nodes.
     pub(super) include_allocated: bool,
     /// Whether the order is refused for a node that has been allocated since the page was shown.
     #[serde(skip)]
@@ -85,7 +85,7 @@ pub(super) async fn page(
     Ok(Html(page.with(&dashboard.api, &main).into_string()))
 }
 
-fn confirmation(known: &Known, action: Action, fields: &Markup) -> Markup {
+fn confirmation(known: &NodeData, action: Action, fields: &Markup) -> Markup {
     let id = known.metadata().id;
     let label = known.label();
     html! {
@@ -94,7 +94,7 @@ fn confirmation(known: &Known, action: Action, fields: &Markup) -> Markup {
             (panels::short(known))
             @if let Some(consequence) = action.consequence() { p.warning { (consequence) } }
             form method="post" action=(format!("/nodes/{id}/{}", action.name())) {
-                // Sent twice, by a double click or a reload, it is done once.
+                // Makes a double click or a reload idempotent.
                 input type="hidden" name="command_id" value=(Uuid::new_v4());
                 (fields)
                 div.actions {

@@ -12,7 +12,7 @@ use crate::dashboard::Dashboard;
 use crate::dashboard::layout::ago;
 use crate::operations::caller::Requester;
 
-/// How long a page shows what it has before it asks the conductor again.
+/// How long a page caches the conductor's response.
 const REFRESH: Duration = Duration::from_secs(10);
 
 /// The page must not wait for a slow BMC or conductor.

@@ -1,20 +1,20 @@
-//! What happened to a node: who asked for it, by which command, and the records themselves.
+//! A node's history: each event's actor, command and record.
 
 use bessemer_domain::{Event, EventRecord};
 use bessemer_ledger::StoredEvent;
 use maud::{Markup, html};
 
-use super::Known;
+use super::NodeData;
 use crate::dashboard::event::{described, masked_text};
 use crate::dashboard::layout;
 
-/// An event that can be read, and its record as it is stored.
+/// A decoded event with its stored record.
 pub(super) struct Read<'a> {
     pub(super) record: EventRecord,
     stored: &'a StoredEvent,
 }
 
-/// The events that this version knows.
+/// Decodes the events, skipping those that this version cannot read.
 pub(super) fn read(events: &[StoredEvent]) -> Vec<Read<'_>> {
     let read = |stored| {
         Some(Read { record: crate::operations::event::filter::record(stored).ok()?, stored })
@@ -22,7 +22,7 @@ pub(super) fn read(events: &[StoredEvent]) -> Vec<Read<'_>> {
     events.iter().filter_map(read).collect()
 }
 
-/// What is put in bold: where the node went, and what went wrong.
+/// Whether the event is shown in bold, as state changes and failures are.
 const fn is_turning_point(event: &Event) -> bool {
     matches!(
         event,
@@ -33,7 +33,7 @@ const fn is_turning_point(event: &Event) -> bool {
     )
 }
 
-pub(super) fn history(events: &[Read<'_>], known: &Known) -> Markup {
+pub(super) fn history(events: &[Read<'_>], known: &NodeData) -> Markup {
     let id = known.metadata().id;
     html! {
         section.panel {

@@ -1,4 +1,4 @@
-//! A node: where it stands, how it came there, and what can be done.
+//! A node's page: status, history and actions.
 
 mod act;
 pub(super) mod edit;
@@ -44,19 +44,19 @@ use crate::operations::reference::NodeReference;
 pub(super) use act::act;
 pub(super) use form::form;
 
-/// Newest events of a node that its page is made from. A deployment has about thirty.
+/// How many of the node's newest events the page uses. A deployment has about thirty.
 const EVENTS_SHOWN: u64 = 200;
 
-/// How often a node's page is looked at: conductors tell of progress three times a second.
-const LOOK_EVERY: Duration = Duration::from_millis(400);
+/// Conductors report progress three times a second.
+const POLL_PERIOD: Duration = Duration::from_millis(400);
 
-/// What a node's page is made from.
-struct Known {
+/// The data from which a node's page is rendered.
+struct NodeData {
     node: v1::Node,
     ports: Vec<String>,
     /// Newest first.
     operations: Vec<Operation>,
-    /// The newest, oldest first.
+    /// The most recent events, oldest first.
     events: Vec<StoredEvent>,
 }
 
@@ -93,7 +93,7 @@ pub(super) async fn live(
         };
         sections.boxed()
     });
-    Ok(stream::sections(&dashboard, LOOK_EVERY, render).into_response())
+    Ok(stream::sections(&dashboard, POLL_PERIOD, render).into_response())
 }
 
 fn page_with(
@@ -118,7 +118,7 @@ fn found(state: &ClusterState, reference: &str) -> Result<NodeId, Failure> {
     Ok(reference.find(state)?.id)
 }
 
-fn known(dashboard: &Dashboard, id: NodeId) -> Result<Known, Problem> {
+fn known(dashboard: &Dashboard, id: NodeId) -> Result<NodeData, Problem> {
     let api = &dashboard.api;
     let (node, ports, version) = api.ledger.look(|state| {
         let node = state.node(id).ok_or_else(|| Failure::not_found("node", &id.to_string()))?;
@@ -137,10 +137,10 @@ fn known(dashboard: &Dashboard, id: NodeId) -> Result<Known, Problem> {
     let operations = api.ledger.look(|state| {
         state.operations().of(id).rev().take(operations::SHOWN_MAX).cloned().collect()
     });
-    Ok(Known { node: Clearance::Redacted.message(node)?, ports, operations, events })
+    Ok(NodeData { node: Clearance::Redacted.message(node)?, ports, operations, events })
 }
 
-impl Known {
+impl NodeData {
     fn metadata(&self) -> v1::Metadata {
         self.node.metadata.clone().unwrap_or_default()
     }
@@ -159,7 +159,7 @@ impl Known {
     }
 }
 
-/// Whether somebody is to be offered what changes anything.
+/// Whether the user is offered actions that make changes.
 pub(super) fn may_act(who: &Who) -> bool {
     match who {
         Who::Unasked(_) => true,
@@ -168,7 +168,7 @@ pub(super) fn may_act(who: &Who) -> bool {
     }
 }
 
-fn sections(known: &Known, may_act: bool, health: Option<&v1::NodeHealth>) -> Vec<Section> {
+fn sections(known: &NodeData, may_act: bool, health: Option<&v1::NodeHealth>) -> Vec<Section> {
     let events = history::read(&known.events);
     vec![
         Section::new("head", panels::head(known, may_act)),

@@ -15,7 +15,7 @@ use prost_types::FieldMask;
 use serde::Deserialize;
 use uuid::Uuid;
 
-use super::{Known, panels};
+use super::{NodeData, panels};
 use crate::dashboard::layout::{Page, Tab, code, facts, input, text};
 use crate::dashboard::problem::Problem;
 use crate::dashboard::{Dashboard, Shared};
@@ -38,7 +38,7 @@ enum Change {
 pub(in crate::dashboard) struct Fields {
     command_id: String,
     change: Change,
-    /// Of the node or port when the form was shown.
+    /// The version of the node or port when the form was rendered.
     version: u64,
     interface: String,
     port: String,
@@ -60,7 +60,7 @@ impl Fields {
     }
 }
 
-pub(super) fn panel(known: &Known) -> Markup {
+pub(super) fn panel(known: &NodeData) -> Markup {
     let Some(status) = known.status().network else { return html! {} };
     html! {
         section.panel {
@@ -75,7 +75,7 @@ pub(super) fn panel(known: &Known) -> Markup {
     }
 }
 
-fn interface(known: &Known) -> &str {
+fn interface(known: &NodeData) -> &str {
     let chosen = known.node.spec.as_ref().and_then(|spec| spec.interfaces.get("network"));
     chosen.map_or("noop", String::as_str)
 }

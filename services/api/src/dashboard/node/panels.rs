@@ -5,7 +5,7 @@ use bessemer_wire::deployment::raw_digest;
 use bessemer_wire::{json, quantity, redact};
 use maud::{Markup, html};
 
-use super::Known;
+use super::NodeData;
 use super::verb::Action;
 use crate::dashboard::chart;
 use crate::dashboard::layout::{
@@ -13,8 +13,8 @@ use crate::dashboard::layout::{
 };
 use crate::operations::diagnose::causes::headline;
 
-/// Name, state, and what can be done.
-pub(super) fn head(known: &Known, may_act: bool) -> Markup {
+/// Name, state and actions.
+pub(super) fn head(known: &NodeData, may_act: bool) -> Markup {
     let (metadata, status) = (known.metadata(), known.status());
     html! {
         div.head {
@@ -65,8 +65,8 @@ fn power(status: &v1::NodeStatus) -> String {
     }
 }
 
-/// What it waits for, and how far that is.
-pub(super) fn waiting(known: &Known) -> Markup {
+/// The node's current wait, with its progress.
+pub(super) fn waiting(known: &NodeData) -> Markup {
     let status = known.status();
     let Some(wait) = &status.waiting_on else { return html! {} };
     html! {
@@ -108,8 +108,8 @@ fn bytes(progress: &v1::Progress) -> Markup {
     }
 }
 
-/// Everything else that is known of it.
-pub(super) fn facts(known: &Known) -> Markup {
+/// The node's remaining details.
+pub(super) fn facts(known: &NodeData) -> Markup {
     let (metadata, status) = (known.metadata(), known.status());
     let spec = known.node.spec.clone().unwrap_or_default();
     let claim =
@@ -163,7 +163,7 @@ fn redacted(driver_info: &prost_types::Struct) -> prost_types::Struct {
     json::to_proto(&info)
 }
 
-/// A value as it would be written in JSON, but a text without its quotes.
+/// Formats a value as JSON, but a string without its quotes.
 fn value_text(value: &prost_types::Value) -> String {
     use prost_types::value::Kind;
     match &value.kind {
@@ -272,8 +272,8 @@ fn inventory(inventory: &v1::Inventory) -> Markup {
     }
 }
 
-/// Shown where a form is about the node.
-pub(super) fn short(known: &Known) -> Markup {
+/// A summary of the node, for its forms.
+pub(super) fn short(known: &NodeData) -> Markup {
     let (metadata, status) = (known.metadata(), known.status());
     html! {
         p { b { (known.label()) } " " (layout::state_chip(&status.provision_state)) " " span.note { code { (metadata.id) } } }

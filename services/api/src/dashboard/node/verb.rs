@@ -1,9 +1,8 @@
-//! What can be asked of a node on its page.
+//! The actions on a node's page.
 
 use bessemer_domain::model::node::{ProvisionState, Verb};
 use bessemer_proto::v1;
 
-/// Something that can be asked of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
     Provision(Verb),
@@ -44,7 +43,7 @@ impl Action {
         }
     }
 
-    /// What the button says.
+    /// The button's label.
     pub(super) fn title(self) -> String {
         match self {
             Self::EndMaintenance => "End maintenance".to_owned(),
@@ -59,7 +58,7 @@ impl Action {
         }
     }
 
-    /// What it does that cannot be undone.
+    /// The action's irreversible effect.
     pub(super) const fn consequence(self) -> Option<&'static str> {
         Some(match self {
             Self::Provision(Verb::Provide) => {
@@ -120,7 +119,8 @@ impl Action {
         Self::all().find(|action| action.name() == name)
     }
 
-    /// What the node's state allows. The cluster decides when it is asked; this is to spare people what it would refuse.
+    /// The actions that the node's state allows. This only hides buttons; the cluster validates
+    /// each request.
     pub(super) fn allowed(status: &v1::NodeStatus) -> Vec<Self> {
         let state = status.provision_state.parse::<ProvisionState>();
         let applies = |action: &Self| {
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_state_does_not_allow_is_not_offered() {
+    fn offers_only_actions_that_the_state_allows() {
         let status = |state: &str| v1::NodeStatus {
             provision_state: state.to_owned(),
             power_state: v1::PowerState::On.into(),

@@ -1,4 +1,4 @@
-//! The last plan as a waterfall: its steps and the states that the node went through, on one scale of time.
+//! The last plan as a waterfall chart of its steps and the node's states, on one time axis.
 
 use std::time::Duration;
 
@@ -11,20 +11,19 @@ use super::history::Read;
 use crate::dashboard::phase::Phase;
 use crate::operations::api::now;
 
-/// What a bar shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Bar {
     name: String,
-    /// Its colour.
+    /// The CSS class that sets the colour.
     class: &'static str,
     from: Timestamp,
-    /// None while it goes on.
+    /// `None` while running.
     to: Option<Timestamp>,
-    /// How it came about, or how it ended.
+    /// The trigger or the outcome.
     cause: String,
 }
 
-/// The last plan, and what it did.
+/// The bars of the last plan.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Plan {
     kind: String,
@@ -36,7 +35,7 @@ pub(super) fn waterfall(events: &[Read<'_>]) -> Markup {
     let Some(plan) = Plan::last(events) else { return html! {} };
     let bars = || plan.states.iter().chain(&plan.steps);
     let Some(from) = bars().map(|bar| bar.from).min() else { return html! {} };
-    // What goes on is drawn until now, and the page is made anew with it.
+    // A running bar extends to now, and grows with each refresh.
     let running = bars().any(|bar| bar.to.is_none());
     let ended = bars().filter_map(|bar| bar.to).max().unwrap_or(from);
     let to = if running { now().max(ended) } else { ended };
@@ -56,7 +55,7 @@ pub(super) fn waterfall(events: &[Read<'_>]) -> Markup {
 }
 
 impl Plan {
-    /// From the newest event that started a plan on.
+    /// Builds the bars from the newest `PlanStarted` event on.
     fn last(events: &[Read<'_>]) -> Option<Self> {
         let start = events
             .iter()
@@ -111,7 +110,7 @@ impl Bar {
     }
 }
 
-/// Ends the newest bar, if it goes on.
+/// Ends the newest bar, if it is running.
 fn end(bars: &mut [Bar], at: Timestamp, outcome: Option<(&'static str, Option<String>)>) {
     if let Some(bar) = bars.last_mut().filter(|bar| bar.to.is_none()) {
         bar.to = Some(at);
@@ -126,7 +125,7 @@ fn class(state: ProvisionState) -> &'static str {
     Phase::of(state).name()
 }
 
-/// From time to place.
+/// Maps times to horizontal positions.
 struct Scale {
     from: Timestamp,
     to: Timestamp,
@@ -140,7 +139,7 @@ impl Scale {
 
     fn line(&self, bar: &Bar, kind: &str) -> Markup {
         let (from, to) = (self.place(bar.from), self.place(bar.to.unwrap_or(self.to)));
-        // What took no time can be seen, too.
+        // A minimum width keeps instantaneous steps visible.
         let width = (to - from).max(0.4);
         let took = bar.to.unwrap_or(self.to).since(bar.from);
         html! {

@@ -1,5 +1,5 @@
-//! Who looks at the dashboard: the holder of a token, which a cookie that no script can read carries from page to page, or
-//! of a certificate that the browser shows. Where there is no TLS nobody is asked.
+//! Authenticates dashboard users, by a token in an `HttpOnly` cookie or by a client certificate.
+//! Without TLS there is no authentication.
 
 pub(super) mod provider;
 
@@ -25,19 +25,18 @@ use super::{Dashboard, Shared, layout};
 /// The prefix makes browsers insist on TLS and on this host alone (RFC 6265bis, 4.1.3.2).
 const COOKIE: &str = "__Host-bessemer-token";
 
-/// What browsers keep of a cookie, its name included (RFC 6265bis, 5.7).
+/// Browsers limit a cookie to 4096 bytes, including its name (RFC 6265bis, 5.7).
 const TOKEN_BYTES_MAX: usize = 4096 - COOKIE.len();
 
 /// A working day.
 const COOKIE_SECONDS: u32 = 12 * 3600;
 
-/// What the form asks for.
 #[derive(Debug, Deserialize)]
 pub(super) struct Fields {
     token: String,
 }
 
-/// Lets a request in, and says who asks. Who is nobody is led to the form.
+/// Authenticates a request and attaches its identity. Anonymous users are sent to the sign-in form.
 pub(super) async fn admit(
     State(dashboard): State<Arc<Dashboard>>,
     ConnectInfo(peer): ConnectInfo<Peer>,
@@ -76,13 +75,13 @@ async fn found(dashboard: &Dashboard, peer: &Peer, request: &Parts) -> Result<Wh
     let guard = &dashboard.api.guard;
     let path = request.extensions.get::<MatchedPath>().map(MatchedPath::as_str);
     let need = need_of(request);
-    // Anybody can make up a method, and what was refused stays among the metrics.
+    // Clients can invent methods, and refusals become metric labels, so bound the cardinality.
     let what = match (path, need) {
         (Some(path), Some(_)) => format!("dashboard {} {path}", request.method),
         _ => "a page that is not served".to_owned(),
     };
     let named = format!("dashboard/{}", peer.address.ip());
-    // An old cookie keeps nobody from the form.
+    // A stale cookie must not block the sign-in form.
     let token = cookie(&request.headers, COOKIE).filter(|_| need != Some(table::Need::Nothing));
     let who = guard.who(&what, Some(peer), token, Some(&named)).await?;
     if path.is_some() {
@@ -131,7 +130,7 @@ fn page(dashboard: &Dashboard, problem: Option<&str>) -> String {
     layout::bare("Sign in", &main).into_string()
 }
 
-/// `POST /sign-in`: a token that stands for somebody becomes a cookie.
+/// `POST /sign-in`: stores a valid token in a cookie.
 pub(super) async fn sign_in(
     State(dashboard): Shared,
     ConnectInfo(peer): ConnectInfo<Peer>,
@@ -143,7 +142,7 @@ pub(super) async fn sign_in(
     }
 }
 
-/// Lets the holder of a token in: the cookie that says so from now on, or what to answer instead.
+/// Validates a token. Returns the session cookie, or the error response.
 async fn enter(
     dashboard: &Dashboard,
     peer: &Peer,
@@ -172,7 +171,7 @@ async fn enter(
     }
 }
 
-/// The form again, with what was wrong.
+/// The sign-in form with an error message.
 fn refused(dashboard: &Dashboard, status: StatusCode, problem: &str) -> Response {
     (status, Html(page(dashboard, Some(problem)))).into_response()
 }

@@ -1,6 +1,7 @@
-//! Signing in at the identity provider: the browser is sent there, and comes back with a code for a token.
+//! Sign-in through the identity provider, by the authorization code flow.
 //!
-//! Members keep nothing meanwhile, so it may come back to another one: what belongs to the code is in a cookie of its own.
+//! The flow's state is in a separate cookie and not on the member, so the browser may return to any
+//! member.
 
 use axum::extract::{ConnectInfo, Query, State};
 use axum::http::request::Parts;
@@ -20,23 +21,24 @@ use crate::dashboard::{Dashboard, Shared, layout};
 /// Where signing in begins.
 pub(super) const ROUTE: &str = "/sign-in/provider";
 
-/// Holds `STATE.VERIFIER.PAGE` while the browser is away, the page in base64. Not `Strict`, as it comes back from another site.
-const AWAY: &str = "__Host-bessemer-sign-in";
+/// Holds `STATE.VERIFIER.PAGE` during the flow, the page in base64. Not `Strict`, because the
+/// browser returns from another site.
+const FLOW_COOKIE: &str = "__Host-bessemer-sign-in";
 
-/// How long somebody may take to sign in.
-const AWAY_SECONDS: u32 = 600;
+/// The time limit for signing in.
+const FLOW_SECONDS: u32 = 600;
 
-/// What leads to the provider.
+/// The query that starts a sign-in.
 #[derive(Debug, Deserialize)]
-pub(in crate::dashboard) struct Wish {
-    /// The page that was wanted.
+pub(in crate::dashboard) struct SignInQuery {
+    /// The page to return to.
     #[serde(default)]
     page: String,
 }
 
-/// What the browser brings back (RFC 6749, 4.1.2).
+/// The authorization response (RFC 6749, 4.1.2).
 #[derive(Debug, Deserialize)]
-pub(in crate::dashboard) struct Brought {
+pub(in crate::dashboard) struct CallbackQuery {
     #[serde(default)]
     state: String,
     #[serde(default)]
@@ -45,10 +47,11 @@ pub(in crate::dashboard) struct Brought {
     error_description: Option<String>,
 }
 
-/// Where somebody is sent whose token of the provider has expired meanwhile: it gives a new one, often without asking anything.
+/// Redirects a user with an expired provider token to the provider, which often renews it without a
+/// prompt.
 pub(super) fn renewal(dashboard: &Dashboard, request: &Parts) -> Option<Redirect> {
     let shown = cookie(&request.headers, COOKIE)?;
-    // Tokens of ours have no dots; they end for good.
+    // Our own tokens have no dots, and cannot be renewed.
     if !shown.contains('.') || dashboard.api.guard.provider().is_none() {
         return None;
     }
@@ -61,14 +64,14 @@ pub(super) fn renewal(dashboard: &Dashboard, request: &Parts) -> Option<Redirect
 pub(in crate::dashboard) async fn leave(
     State(dashboard): Shared,
     headers: HeaderMap,
-    Query(wish): Query<Wish>,
+    Query(query): Query<SignInQuery>,
 ) -> Response {
     let Some(provider) = dashboard.api.guard.provider() else { return none() };
     match provider.authorize(&return_address(&headers)).await {
         Ok(authorization) => {
-            let page = BASE64.encode(own_page(&wish.page));
+            let page = BASE64.encode(own_page(&query.page));
             let (state, verifier) = (authorization.state, authorization.verifier);
-            let away = away(&format!("{state}.{verifier}.{page}"), AWAY_SECONDS);
+            let away = away(&format!("{state}.{verifier}.{page}"), FLOW_SECONDS);
             (away, Redirect::to(&authorization.url)).into_response()
         }
         Err(reason) => refused(&dashboard, StatusCode::BAD_GATEWAY, &reason),
@@ -76,30 +79,30 @@ pub(in crate::dashboard) async fn leave(
 }
 
 /// `GET /sign-in/provider/back`
-pub(in crate::dashboard) async fn come_back(
+pub(in crate::dashboard) async fn finish_sign_in(
     State(dashboard): Shared,
     ConnectInfo(peer): ConnectInfo<Peer>,
     headers: HeaderMap,
-    Query(brought): Query<Brought>,
+    Query(callback): Query<CallbackQuery>,
 ) -> Response {
     const WHAT: &str = "dashboard GET /sign-in/provider/back";
     let guard = &dashboard.api.guard;
     let Some(provider) = guard.provider() else { return none() };
-    let kept = cookie(&headers, AWAY).and_then(|kept| {
+    let kept = cookie(&headers, FLOW_COOKIE).and_then(|kept| {
         let mut parts = kept.split('.');
         Some((parts.next()?, parts.next()?, parts.next()?))
     });
-    let Some((_, verifier, page)) = kept.filter(|(state, ..)| *state == brought.state) else {
+    let Some((_, verifier, page)) = kept.filter(|(state, ..)| *state == callback.state) else {
         let problem =
             "this browser did not begin to sign in here, or more than ten minutes ago; begin again";
         return refused(&dashboard, StatusCode::BAD_REQUEST, problem);
     };
-    if let Some(error) = brought.error {
-        let details = brought.error_description.unwrap_or_default();
+    if let Some(error) = callback.error {
+        let details = callback.error_description.unwrap_or_default();
         let problem = format!("{} refused the sign-in: {error} {details}", provider.host());
         return refused(&dashboard, StatusCode::UNAUTHORIZED, problem.trim_end());
     }
-    let token = match provider.redeem(&brought.code, verifier, &return_address(&headers)).await {
+    let token = match provider.redeem(&callback.code, verifier, &return_address(&headers)).await {
         Ok(token) => token,
         Err(reason) => {
             return match guard.attempt(WHAT, Some(peer.address)) {
@@ -119,7 +122,8 @@ pub(in crate::dashboard) async fn come_back(
     }
 }
 
-/// Leads on by itself. A redirect would not do: the browser would still be coming from another site, and keep the cookie back.
+/// Continues to `page` by a refresh. After a redirect the request would still be cross-site, and
+/// the browser would withhold the cookie.
 fn arrived(page: &str) -> Response {
     let main = html! {
         section.panel.narrow { h1 { "Signed in" } p { a href=(page) { "Go on" } } }
@@ -133,17 +137,20 @@ fn none() -> Response {
 }
 
 fn away(value: &str, seconds: u32) -> [(HeaderName, String); 1] {
-    let set = format!("{AWAY}={value}; Path=/; Max-Age={seconds}; Secure; HttpOnly; SameSite=Lax");
+    let set =
+        format!("{FLOW_COOKIE}={value}; Path=/; Max-Age={seconds}; Secure; HttpOnly; SameSite=Lax");
     [(header::SET_COOKIE, set)]
 }
 
-/// Where the provider sends the browser back to; it knows which addresses are ours. That the host is ours was looked at before.
+/// The redirect URI, which the provider checks against its list. The guard has already validated
+/// the host.
 fn return_address(headers: &HeaderMap) -> String {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     format!("https://{host}{ROUTE}/back")
 }
 
-/// The page if it is one of ours, or else the first. Two slashes, or one that leans the other way, lead to another host.
+/// Returns `page` if it is a local path, or else the start page. A leading `//` or `/\` would name
+/// another host.
 fn own_page(page: &str) -> &str {
     let mut characters = page.chars();
     let begins_well =
@@ -156,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_pages_of_ours_are_led_to() {
+    fn redirects_only_to_local_pages() {
         for page in ["/", "/nodes/n1?tab=events", "/events"] {
             assert_eq!(own_page(page), page);
         }

@@ -108,14 +108,15 @@ impl Api {
             Ok::<_, Failure>(body.with_terms(terms, state.feature_level()))
         });
         let accepted = self.submit(caller, body.await??).await?;
-        // A repeat is told of the allocation that the first attempt made.
+        // A retry returns the allocation that the first attempt created.
         Ok(match accepted.subject {
             Some(Subject::Allocation(first)) => first,
             Some(_) | None => new,
         })
     }
 
-    /// Puts a command about the allocation that `reference` means, once. Gives the one that was changed, if any was.
+    /// Submits an idempotent command for the referenced allocation. Returns the allocation that
+    /// changed, if any.
     async fn change_allocation(
         &self,
         caller: Caller,
@@ -130,7 +131,7 @@ impl Api {
         Ok(subject.and_then(|subject| subject.uuid()).map(AllocationId::new))
     }
 
-    /// One after a command that this member has applied.
+    /// Reads an allocation locally, after this member has applied a command.
     fn committed_allocation(&self, reference: &str) -> Result<v1::Allocation, Failure> {
         self.ledger.look(|state| {
             find(None, state, reference).map(|it| allocation::with_details(state, it))

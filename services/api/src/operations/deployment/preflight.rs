@@ -109,7 +109,8 @@ fn check_boot_report(
     Err(Problem::new(reason, message))
 }
 
-/// Accepts a node that cannot be identified yet: its conductor first asks the BMC for a system UUID.
+/// Accepts a node that cannot be identified yet: its conductor first asks the BMC for a system
+/// UUID.
 pub(crate) fn unless_unidentified(checked: Result<(), Problem>) -> Result<(), Problem> {
     checked.or_else(|it| if it.reason == Reason::NodeNotIdentifiable { Ok(()) } else { Err(it) })
 }

@@ -149,7 +149,7 @@ impl<'a> Rebuild<'a> {
         candidates.find(|old| spec.is_none_or(|it| it.image == old.spec.image))
     }
 
-    /// Tells what the rebuild keeps, and what it leaves out. `requested` is `None` for a repeat.
+    /// Reports what the rebuild keeps and omits. `requested` is `None` for a repeat.
     pub(crate) fn warnings(
         &self,
         requested: Option<&DeploymentSpec>,

@@ -120,7 +120,8 @@ impl Api {
         Ok(Some(prepared))
     }
 
-    /// Has an image cache check a Glance image or an MD5 checksum, and completes the request with Glance's metadata.
+    /// Has an image cache check a Glance image or an MD5 checksum, and completes the request with
+    /// Glance's metadata.
     async fn examine_image(
         &self,
         project: Option<&str>,

@@ -5,13 +5,17 @@ use bessemer_domain::process::clocks::AHEAD_MAX;
 use bessemer_domain::{FeatureLevel, State, Timestamp};
 use bessemer_wire::{quantity, time};
 
-use super::examine::{Finding, Seen, Subject};
+use super::examine::{Finding, Observations, Subject};
 use crate::operations::site::clocks::describe_offset;
 
 pub(super) const ADVICE: &str = "synchronize it with NTP; `timedatectl` shows its state";
 
 /// `hosts` are those with a wrong clock.
-pub(super) fn findings(seen: &Seen, state: &State, hosts: &[(u64, String)]) -> Vec<Finding> {
+pub(super) fn findings(
+    seen: &Observations,
+    state: &State,
+    hosts: &[(u64, String)],
+) -> Vec<Finding> {
     let mut subject = Subject("clocks", Vec::new());
     let now = Timestamp::from(seen.now);
     for (id, offset) in hosts {

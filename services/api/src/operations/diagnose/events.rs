@@ -8,12 +8,12 @@ use bessemer_domain::model::site::{SLOTS, Service, settings};
 use bessemer_wire::quantity;
 
 use super::examine::{Finding, PUBLISHED_WITHIN, Subject, behind_for, listed};
-use super::site::SeenSite;
+use super::site::ExaminedSite;
 
 /// A shorter backlog is ordinary work.
 const BACKLOG_USUAL: Duration = Duration::from_secs(3);
 
-impl SeenSite<'_> {
+impl ExaminedSite<'_> {
     pub(super) fn events(&self) -> Vec<Finding> {
         let mut subject = Subject("events", Vec::new());
         let online = self.state.conductors().filter(|it| it.online).map(|it| &it.id);
@@ -24,7 +24,7 @@ impl SeenSite<'_> {
         if url == settings::OFF
             || (url == "hosts" && servers == 0 && self.state.publishers().next().is_none())
         {
-            return subject.or_well(|| "not published to NATS".to_owned());
+            return subject.or_healthy(|| "not published to NATS".to_owned());
         }
         let advice =
             "check that NATS is up, and nats.url in `bessemer cluster settings`; nothing is lost";
@@ -38,7 +38,7 @@ impl SeenSite<'_> {
             self.own_servers(&mut subject);
         }
         publishers.iter().for_each(|id| self.progress(&mut subject, id));
-        subject.or_well(|| format!("published to NATS by {}", listed(&publishers)))
+        subject.or_healthy(|| format!("published to NATS by {}", listed(&publishers)))
     }
 
     fn own_servers(&self, subject: &mut Subject) {

@@ -1,4 +1,4 @@
-//! What is wrong, from what was seen. Pure.
+//! Derives findings from observations of the cluster. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
@@ -12,38 +12,35 @@ use prost_types::Timestamp;
 /// Clocks that differ by more give wrong times in history, and deadlines that come early or late.
 const SKEW_MAX: Duration = Duration::from_secs(1);
 
-/// A member that is further behind than so many log entries takes a while to catch up.
+/// A member that lags by more log entries takes a while to catch up.
 const LAG_MAX: u64 = 10_000;
 
-/// A certificate that ends sooner is to be renewed now.
+/// A certificate that expires within this time is due for renewal.
 const RENEW_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
 
-/// Events are published within a second; what takes longer than this waits for something.
+/// Events are normally published within a second. A longer delay than this means a stall.
 pub(super) const PUBLISHED_WITHIN: Duration = Duration::from_secs(30);
 
-/// Names that are given as examples.
+/// The most names listed as examples.
 const EXAMPLES_MAX: usize = 3;
 
-/// How bad it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Severity {
-    /// As it should be.
     Ok,
     /// It could not be observed.
     Unknown,
-    /// It works, and might not for long.
+    /// Works now, but may fail soon.
     Warning,
     /// Something does not work.
     Problem,
 }
 
-/// One thing that was found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) severity: Severity,
     pub(super) about: &'static str,
     pub(super) message: String,
-    /// What to do about it; empty when nothing is to be done.
+    /// The suggested fix; empty if none is needed.
     pub(super) advice: String,
 }
 
@@ -59,33 +56,33 @@ impl Finding {
     }
 }
 
-/// A member, and what it said of itself.
-pub(super) struct SeenMember {
+/// A member and its reported status.
+pub(super) struct ExaminedMember {
     pub(super) member: Member,
-    pub(super) said: Result<Said, String>,
+    pub(super) said: Result<MemberReport, String>,
 }
 
-impl SeenMember {
-    /// Whether it answers, the examining member or at least the leader.
+impl ExaminedMember {
+    /// Whether it responds to the examining member, or at least to the leader.
     pub(super) fn is_there(&self) -> bool {
         self.said.is_ok() || self.member.up == Some(true)
     }
 }
 
-/// A member's answer.
-pub(super) struct Said {
+/// A member's status response.
+pub(super) struct MemberReport {
     pub(super) status: ClusterStatus,
     /// The absolute offset of its clock from the majority's, less the response time.
     pub(super) skew: Duration,
 }
 
-/// What was seen of a cluster.
-pub(super) struct Seen {
-    pub(super) members: Vec<SeenMember>,
+/// The observations of a cluster.
+pub(super) struct Observations {
+    pub(super) members: Vec<ExaminedMember>,
     pub(super) conductors: Vec<Conductor>,
     pub(super) processes: Vec<ProcessVersion>,
     pub(super) nodes: Vec<Node>,
-    /// How many images there are, or why that is not known.
+    /// The number of images, or the error from listing them.
     pub(super) images: Result<usize, String>,
     pub(super) now: SystemTime,
     /// Whether `bessemer init` set the site up.
@@ -95,8 +92,8 @@ pub(super) struct Seen {
     pub(super) erases_all: bool,
 }
 
-/// Everything there is to say, the worst of each subject first.
-pub(super) fn examine(seen: &Seen) -> Vec<Finding> {
+/// All findings, with the most severe of each subject first.
+pub(super) fn examine(seen: &Observations) -> Vec<Finding> {
     let subjects = [
         members(seen),
         conductors(seen),
@@ -137,8 +134,8 @@ impl Subject {
         self.note(Severity::Problem, message, advice);
     }
 
-    /// The findings; when there are none, that all is well.
-    pub(super) fn or_well(mut self, well: impl FnOnce() -> String) -> Vec<Finding> {
+    /// The findings, or one `Ok` finding if there are none.
+    pub(super) fn or_healthy(mut self, well: impl FnOnce() -> String) -> Vec<Finding> {
         if self.1.is_empty() {
             self.ok(well());
         }
@@ -146,7 +143,7 @@ impl Subject {
     }
 }
 
-/// Notes that a certificate has to be renewed.
+/// Adds a finding if a certificate is due for renewal.
 fn certificate(
     subject: &mut Subject,
     whose: &str,
@@ -179,9 +176,9 @@ pub(super) fn not_joined(member_id: u64) -> Finding {
     }
 }
 
-fn members(seen: &Seen) -> Vec<Finding> {
+fn members(seen: &Observations) -> Vec<Finding> {
     let mut subject = Subject("members", Vec::new());
-    for SeenMember { member, said } in &seen.members {
+    for ExaminedMember { member, said } in &seen.members {
         one_member(&mut subject, member, said, seen.has_hosts);
         if let Ok(said) = said {
             let expires_at = said.status.certificate_expires_at.as_ref();
@@ -235,7 +232,7 @@ fn members(seen: &Seen) -> Vec<Finding> {
     if versions.len() > 1 {
         subject.warn(format!("members run versions {}", listed(&versions)), "finish the upgrade");
     }
-    subject.or_well(|| {
+    subject.or_healthy(|| {
         let term = said().map(|said| said.status.term).max().unwrap_or_default();
         format!(
             "all {} answer; member {} leads in term {term}",
@@ -246,14 +243,14 @@ fn members(seen: &Seen) -> Vec<Finding> {
 }
 
 /// An older member does not give its status to others, but its version is known all the same.
-fn member_versions(seen: &Seen) -> BTreeSet<&String> {
+fn member_versions(seen: &Observations) -> BTreeSet<&String> {
     let statuses = seen.members.iter().filter_map(|seen| seen.said.as_ref().ok());
     let members = seen.processes.iter().filter(|it| it.kind == "member" && !it.version.is_empty());
     statuses.map(|said| &said.status.version).chain(members.map(|it| &it.version)).collect()
 }
 
 /// Conductors and image caches whose version is unknown, or is not that of a member.
-fn versions(seen: &Seen) -> Vec<Finding> {
+fn versions(seen: &Observations) -> Vec<Finding> {
     let mut subject = Subject("versions", Vec::new());
     let of_members = member_versions(seen);
     let others = seen.processes.iter().filter(|process| process.kind != "member");
@@ -271,7 +268,12 @@ fn versions(seen: &Seen) -> Vec<Finding> {
     subject.1
 }
 
-fn one_member(subject: &mut Subject, member: &Member, said: &Result<Said, String>, is_host: bool) {
+fn one_member(
+    subject: &mut Subject,
+    member: &Member,
+    said: &Result<MemberReport, String>,
+    is_host: bool,
+) {
     let Member { id, address, .. } = member;
     let said = match said {
         Ok(said) => said,
@@ -315,7 +317,7 @@ pub(super) fn behind_for(condition: &ConductorCondition, now: SystemTime) -> Opt
     quantity::between(condition.unpublished_since.as_ref(), Some(&now))
 }
 
-fn conductors(seen: &Seen) -> Vec<Finding> {
+fn conductors(seen: &Observations) -> Vec<Finding> {
     let mut subject = Subject("conductors", Vec::new());
     let online: Vec<_> = seen.conductors.iter().filter(|conductor| conductor.online).collect();
     if online.is_empty() {
@@ -371,19 +373,19 @@ fn conductors(seen: &Seen) -> Vec<Finding> {
             _ => {}
         }
     }
-    subject.or_well(|| format!("{} online", online.len()))
+    subject.or_healthy(|| format!("{} online", online.len()))
 }
 
-fn images(seen: &Seen) -> Vec<Finding> {
+fn images(seen: &Observations) -> Vec<Finding> {
     let mut subject = Subject("images", Vec::new());
     if let Err(reason) = &seen.images {
         let advice = "start an image cache, and name it in `image_caches` of every member";
         subject.problem(format!("no image cache answers: {reason}"), advice);
     }
-    subject.or_well(|| format!("{} prepared", seen.images.as_ref().unwrap_or(&0)))
+    subject.or_healthy(|| format!("{} prepared", seen.images.as_ref().unwrap_or(&0)))
 }
 
-fn nodes(seen: &Seen) -> Vec<Finding> {
+fn nodes(seen: &Observations) -> Vec<Finding> {
     let mut subject = Subject("nodes", Vec::new());
     let mut groups = BTreeMap::<(Severity, String, String), Vec<&str>>::new();
     for node in &seen.nodes {
@@ -407,7 +409,7 @@ fn nodes(seen: &Seen) -> Vec<Finding> {
     for (message, advice) in super::causes::by_cause(&seen.nodes) {
         subject.warn(message, advice);
     }
-    subject.or_well(|| format!("{}, none of them failed or late", seen.nodes.len()))
+    subject.or_healthy(|| format!("{}, none of them failed or late", seen.nodes.len()))
 }
 
 /// The name, or the id of a node without one.
@@ -432,10 +434,10 @@ mod tests {
     use super::Severity::{Problem, Warning};
     use super::*;
 
-    fn member(id: u64, leader_id: u64) -> SeenMember {
+    fn member(id: u64, leader_id: u64) -> ExaminedMember {
         let status = ClusterStatus { leader_id, version: "1".into(), ..ClusterStatus::default() };
         let member = Member { id, address: format!("h{id}:1"), voter: true, ..Member::default() };
-        SeenMember { member, said: Ok(Said { status, skew: Duration::ZERO }) }
+        ExaminedMember { member, said: Ok(MemberReport { status, skew: Duration::ZERO }) }
     }
 
     fn process(kind: &str, name: &str, version: &str, error: &str) -> ProcessVersion {
@@ -473,8 +475,8 @@ mod tests {
         }
     }
 
-    fn well() -> Seen {
-        Seen {
+    fn well() -> Observations {
+        Observations {
             members: vec![member(1, 2), member(2, 2), member(3, 2)],
             conductors: vec![conductor("c1"), conductor("c2")],
             nodes: vec![node("n1", "active")],
@@ -487,8 +489,8 @@ mod tests {
         }
     }
 
-    /// What is said beyond that all is well.
-    fn complaints(change: impl FnOnce(&mut Seen)) -> Vec<(Severity, String)> {
+    /// The findings other than `Ok` after a change to a healthy cluster.
+    fn complaints(change: impl FnOnce(&mut Observations)) -> Vec<(Severity, String)> {
         let mut seen = well();
         change(&mut seen);
         let findings = examine(&seen).into_iter().filter(|it| it.severity != Severity::Ok);
@@ -496,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_is_well_is_told_so() {
+    fn reports_healthy_cluster() {
         let findings = examine(&well());
         let messages: Vec<_> = findings.iter().map(|finding| finding.message.as_str()).collect();
         assert_eq!(
@@ -512,8 +514,8 @@ mod tests {
         assert!(findings.iter().all(|finding| finding.severity == Severity::Ok));
     }
 
-    /// What is changed, and what is said then.
-    type Case = (fn(&mut Seen), Vec<(Severity, &'static str)>);
+    /// A change and its expected findings.
+    type Case = (fn(&mut Observations), Vec<(Severity, &'static str)>);
 
     fn check(cases: Vec<Case>) {
         for (number, (change, wanted)) in cases.into_iter().enumerate() {
@@ -528,7 +530,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_members_is_told_by_how_bad_it_is() {
+    fn reports_member_problems_by_severity() {
         check(vec![
             (
                 |seen| seen.members[2].said = Err("refused".into()),
@@ -588,7 +590,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_others_is_told_by_how_bad_it_is() {
+    fn reports_other_problems_by_severity() {
         check(vec![
             (
                 |seen| seen.conductors.truncate(1),

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::examine::{Finding, Seen, Subject, listed};
+use super::examine::{Finding, Observations, Subject, listed};
 
 const ADVICE: &str = "copy the key from a host where it works, or from a saved join.json, into \
                       secret_keys_file; if it is lost, set the nodes' passwords again";
 
-pub(super) fn findings(seen: &Seen) -> Vec<Finding> {
+pub(super) fn findings(seen: &Observations) -> Vec<Finding> {
     let mut subject = Subject("keys", Vec::new());
     let mut holders = BTreeMap::<_, BTreeMap<_, Vec<_>>>::new();
     for status in seen.members.iter().filter_map(|it| Some(&it.said.as_ref().ok()?.status)) {

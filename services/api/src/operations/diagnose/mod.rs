@@ -1,4 +1,4 @@
-//! Examines the whole site, and says what is wrong and what to do about it.
+//! Diagnoses the whole site, and suggests fixes.
 
 pub(crate) mod causes;
 mod cleaning;
@@ -19,7 +19,7 @@ use bessemer_secrets::{KeyRing, unusable_keys};
 use bessemer_wire::Failure;
 use futures::future::join_all;
 
-use self::examine::{Finding, Said, Seen, SeenMember, Severity, examine};
+use self::examine::{ExaminedMember, Finding, MemberReport, Observations, Severity, examine};
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
 use crate::operations::site::inventory::Inventory;
@@ -59,7 +59,7 @@ impl Api {
             }
         }
         hosts.retain(|host| host.state != HostState::Retired.as_str());
-        let seen = Seen {
+        let seen = Observations {
             members,
             conductors: self.conductors(),
             processes: versions.processes,
@@ -70,7 +70,7 @@ impl Api {
             erases_all: cleaning::erases_all(&state),
             now: bessemer_runtime::clock::now(),
         };
-        let site = site::SeenSite { cluster: &seen, state: &state, hosts, inventory };
+        let site = site::ExaminedSite { cluster: &seen, state: &state, hosts, inventory };
         let mut diagnosis = v1::Diagnosis::default();
         let sees_all = requester.who.project().is_none();
         let problems = if sees_all { cleaning::findings(&state) } else { Vec::new() };
@@ -102,7 +102,7 @@ impl Api {
         Ok(status)
     }
 
-    async fn see_member(&self, requester: &Requester, mut member: v1::Member) -> SeenMember {
+    async fn see_member(&self, requester: &Requester, mut member: v1::Member) -> ExaminedMember {
         let sent_at = bessemer_runtime::clock::now();
         let status = if member.id == self.config.member_id {
             self.get_peer_status(requester, v1::GetStatusRequest {})
@@ -113,14 +113,14 @@ impl Api {
             members::status(&self.transport, &member.address).await
         };
         let said = match status {
-            Ok(Some(status)) => Ok(Said { skew: skew(&status, sent_at), status }),
+            Ok(Some(status)) => Ok(MemberReport { skew: skew(&status, sent_at), status }),
             Ok(None) => {
                 member.up = Some(true);
                 Err("its version is too old to report its status to members".to_owned())
             }
             Err(error) => Err(error.message().to_owned()),
         };
-        SeenMember { member, said }
+        ExaminedMember { member, said }
     }
 
     /// The number of distinct images, or the errors if no cache responds.

@@ -1,4 +1,4 @@
-//! Findings about the settings of nodes: what would make the next verb fail, and what an operator may not expect. Pure.
+//! Findings about node settings that would fail the next verb or surprise an operator. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use bessemer_proto::v1::{Node, NodeStatus};
 
 use super::examine::{Finding, Severity, examples, label};
 
-/// Most different problems that are listed; `node validate` tells those of any node.
+/// The most distinct problems listed. `node validate` reports those of any node.
 const PROBLEMS_MAX: usize = 20;
 
 pub(super) fn findings(nodes: &[Node], erases_all: bool) -> Vec<Finding> {

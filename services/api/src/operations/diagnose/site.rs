@@ -8,22 +8,22 @@ use bessemer_domain::{FeatureLevel, State};
 use bessemer_proto::v1;
 use bessemer_wire::quantity;
 
-use super::examine::{Finding, Seen, Subject, examples, listed};
+use super::examine::{Finding, Observations, Subject, examples, listed};
 use crate::operations::site::FREE_BYTES_MIN;
 use crate::operations::site::inventory::Inventory;
 
 /// Less free space than this, or than a tenth, is a warning.
 const FREE_BYTES_LOW: u64 = 2 << 30;
 
-pub(super) struct SeenSite<'a> {
-    pub(super) cluster: &'a Seen,
+pub(super) struct ExaminedSite<'a> {
+    pub(super) cluster: &'a Observations,
     pub(super) state: &'a State,
     /// Without the retired ones.
     pub(super) hosts: Vec<v1::Host>,
     pub(super) inventory: Inventory,
 }
 
-impl SeenSite<'_> {
+impl ExaminedSite<'_> {
     pub(super) fn findings(&self) -> Vec<Finding> {
         let mut findings = [self.settings(), self.copies(), self.space(), self.events()].concat();
         if !self.hosts.is_empty() {
@@ -181,7 +181,7 @@ impl SeenSite<'_> {
             subject.unknown("some members or caches do not report their free space".to_owned());
         }
         let least = disks.iter().map(|(_, disk)| disk.free_bytes).min().unwrap_or_default();
-        subject.or_well(|| {
+        subject.or_healthy(|| {
             format!("at least {} free for each member and cache", quantity::bytes(least))
         })
     }
@@ -232,7 +232,7 @@ impl SeenSite<'_> {
                 "give all the same secret-keys file, with every key",
             );
         }
-        subject.or_well(|| format!("{} active", self.hosts.len()))
+        subject.or_healthy(|| format!("{} active", self.hosts.len()))
     }
 
     fn bounds(&self) -> Vec<Finding> {
@@ -265,7 +265,7 @@ impl SeenSite<'_> {
             }
             _ => {}
         }
-        subject.or_well(|| format!("network boot runs on host {}", listed(&running)))
+        subject.or_healthy(|| format!("network boot runs on host {}", listed(&running)))
     }
 
     fn backups(&self) -> Vec<Finding> {
@@ -291,11 +291,11 @@ impl SeenSite<'_> {
             }
         }
         if interval.is_zero() {
-            return subject.or_well(|| format!("switched off; {message}"));
+            return subject.or_healthy(|| format!("switched off; {message}"));
         }
         if age.is_none_or(|age| age > interval * 2) {
             subject.warn(message.clone(), "`bessemer cluster backup FILE` makes one now");
         }
-        subject.or_well(|| message)
+        subject.or_healthy(|| message)
     }
 }

@@ -1,4 +1,4 @@
-//! Which events are wanted.
+//! Event filters.
 
 use std::collections::HashSet;
 
@@ -9,7 +9,7 @@ use bessemer_wire::{Failure, event};
 
 use crate::operations::reference::NodeReference;
 
-/// Of one subject, of some types, or all.
+/// Selects events by subject and type. An empty filter selects all.
 pub(crate) struct Filter {
     subject: Option<Subject>,
     types: HashSet<String>,
@@ -22,7 +22,7 @@ impl Filter {
             "" => None,
             subject => Some(subject.parse().map_err(|invalid: Invalid| invalid.under("filter"))?),
         };
-        // The history of a node that is gone can be read by its id.
+        // A deleted node's history can be read by its id.
         let node = match wanted.node.as_str() {
             "" => None,
             reference => Some(Subject::Node(reference.parse::<NodeReference>()?.id(state)?)),
@@ -45,7 +45,7 @@ impl Filter {
             && (self.types.is_empty() || self.types.contains(&event.r#type))
     }
 
-    /// Those of the stored events that are wanted.
+    /// The stored events that match.
     pub(crate) fn select(&self, stored: &[StoredEvent]) -> Result<Vec<v1::Event>, Failure> {
         let mut events = stored.iter().map(message).collect::<Result<Vec<_>, _>>()?;
         events.retain(|event| self.matches(event));

@@ -1,4 +1,4 @@
-//! What a watcher is sent: stored events, then each new one, and how far history has been looked at for them.
+//! Watch streams: stored events, then new ones, with the revision scanned so far.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use tokio::time::{Instant, timeout_at};
 use super::filter;
 use crate::operations::ledger_error;
 
-/// How often a watcher for whom there is nothing is told how far history has been looked at. It resumes from there.
-const REACHED_EVERY: Duration = Duration::from_secs(1);
+/// How often an idle watcher is sent the scanned revision, from which it can resume.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Events of a subject that are read together.
 const EVENTS_AT_ONCE_MAX: usize = 256;
@@ -33,7 +33,7 @@ pub(super) fn all(ledger: &Ledger, after: Revision) -> BoxStream<'static, Result
     found.boxed()
 }
 
-/// Those of one subject. Events of others are not read, however many there are.
+/// One subject's events after a revision. Does not read those of other subjects.
 pub(super) fn of_subject(
     ledger: &Ledger,
     subject: Subject,
@@ -69,13 +69,13 @@ struct Follower {
     ledger: Ledger,
     tips: watch::Receiver<Tip>,
     subject: Subject,
-    /// Of the last event that was found.
+    /// The sequence number of the last event found.
     sequence: u64,
     after: Revision,
 }
 
 impl Follower {
-    /// Looks once history has gone on. The subject's version tells whether there is anything to read.
+    /// Waits for the tip to advance. The subject's version shows whether it has new events.
     async fn next(&mut self) -> Result<Found, Failure> {
         let after = self.after;
         let moved = self.tips.wait_for(|tip| tip.revision > after).await;
@@ -89,21 +89,21 @@ impl Follower {
                 .subject_events_after(&self.subject, self.sequence, EVENTS_AT_ONCE_MAX)
                 .map_err(ledger_error::loading)?;
         }
-        // What is not found below the version is kept no more.
+        // Events below the version that are missing were deleted by retention.
         let newest = events.last().map(filter::record).transpose()?;
         self.sequence = newest.map_or_else(|| self.sequence.max(version), |newest| newest.sequence);
         let last = events.last().map_or(after, |last| last.revision);
-        // The last may be newer than the look.
+        // The last event may be newer than the tip that was read.
         self.after = if self.sequence < version { last } else { last.max(tip) };
         Ok((events, self.after))
     }
 }
 
-/// The same responses, those without events at most so often.
-pub(super) fn sparing(
+/// Rate-limits the responses that have no events.
+pub(super) fn throttle_empty(
     responses: impl Stream<Item = Result<v1::WatchResponse, Failure>> + Send + 'static,
 ) -> impl Stream<Item = Result<v1::WatchResponse, Failure>> + Send + 'static {
-    let due = Instant::now() + REACHED_EVERY;
+    let due = Instant::now() + IDLE_INTERVAL;
     unfold((responses.boxed(), due), |(mut responses, due)| async move {
         let mut held = None;
         loop {
@@ -117,7 +117,7 @@ pub(super) fn sparing(
                 Ok(response) if response.events.is_empty() && Instant::now() < due => {
                     held = Some(response);
                 }
-                told => return Some((told, (responses, Instant::now() + REACHED_EVERY))),
+                told => return Some((told, (responses, Instant::now() + IDLE_INTERVAL))),
             }
         }
     })

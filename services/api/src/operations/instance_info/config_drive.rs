@@ -1,5 +1,5 @@
-//! Config drives in the forms that Ironic's clients send: the documents as JSON, or a finished volume, gzipped and in
-//! base64.
+//! Config drives in the forms that Ironic's clients send: the documents as JSON, or a finished
+//! volume, gzipped and in base64.
 
 use std::io::Read;
 
@@ -14,16 +14,16 @@ use serde_json::Value;
 
 use super::Malformed;
 
-/// The documents that are taken, and where a volume has them.
+/// The paths of the supported documents in a volume.
 const NETWORK_DATA: &str = "openstack/latest/network_data.json";
 const USER_DATA: &str = "openstack/latest/user_data";
 const VENDOR_DATA: [&str; 2] =
     ["openstack/latest/vendor_data.json", "openstack/latest/vendor_data2.json"];
 
-/// What gzip begins with (RFC 1952); no base64 does.
+/// The gzip magic number (RFC 1952), which is not valid base64.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
-/// The config drive that is there already; none when there is nothing.
+/// Parses an inline config drive; `None` if the value is empty.
 pub(crate) fn read(given: &Value) -> Result<Option<v1::ConfigDrive>, Malformed> {
     match given {
         Value::Null => Ok(None),
@@ -68,7 +68,7 @@ fn of_documents(documents: &JsonMap) -> Result<v1::ConfigDrive, Malformed> {
     })
 }
 
-/// Takes a volume apart. It is built again from its files when it is written.
+/// Unpacks a volume. It is rebuilt from its files when it is written.
 pub(crate) fn volume(mut given: Vec<u8>) -> Result<v1::ConfigDrive, Malformed> {
     let zipped = if given.starts_with(&GZIP) {
         given
@@ -115,7 +115,8 @@ pub(crate) fn volume(mut given: Vec<u8>) -> Result<v1::ConfigDrive, Malformed> {
     })
 }
 
-/// Whether the volume is as openstacksdk builds it, so that it can be built again from its documents.
+/// Whether the volume is as openstacksdk builds it, so that it can be built again from its
+/// documents.
 fn has_only_documents(files: &Files) -> bool {
     let [_, vendor_data] = VENDOR_DATA;
     let has_object =
@@ -169,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_config_drive_is_refused() {
+    fn rejects_invalid_config_drive() {
         for nothing in [json!(null), json!(""), json!(" \n"), json!({})] {
             assert_eq!(read(&nothing).unwrap(), None);
         }

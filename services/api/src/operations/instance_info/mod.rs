@@ -1,4 +1,4 @@
-//! A deployment as clients of Ironic ask for it: by the node's `instance_info`, and by what the request itself brings.
+//! Builds a deployment as Ironic does, from the node's `instance_info` and the provision request.
 
 pub(crate) mod config_drive;
 pub(crate) mod values;
@@ -17,23 +17,26 @@ use self::values::{texts, whole};
 #[derive(Debug)]
 pub(crate) struct Malformed(pub(crate) String);
 
-/// What a provision request brings along.
+/// The parts of a deployment that come from the provision request.
 #[derive(Debug, Default)]
-pub(crate) struct Brought {
+pub(crate) struct ProvisionExtras {
     pub(crate) config_drive: Option<v1::ConfigDrive>,
     pub(crate) deploy_steps: Vec<v1::RequestedStep>,
 }
 
-/// The deployment that the node's `instance_info` describes, for those who do not speak Ironic's language.
+/// The deployment that the node's `instance_info` describes, for callers outside the REST API.
 ///
 /// # Errors
-/// For a person: the key, and what is wrong with it.
+/// A message that names the invalid key and the problem.
 pub(crate) fn described_deployment(node: &Node) -> Result<v1::DeploymentSpec, String> {
-    described(node, Brought::default()).map_err(|fault| fault.0)
+    described(node, ProvisionExtras::default()).map_err(|fault| fault.0)
 }
 
 /// The deployment that the node's `instance_info` describes.
-pub(crate) fn described(node: &Node, brought: Brought) -> Result<v1::DeploymentSpec, Malformed> {
+pub(crate) fn described(
+    node: &Node,
+    brought: ProvisionExtras,
+) -> Result<v1::DeploymentSpec, Malformed> {
     let info = Info(&node.spec.instance_info);
     let interface = if info.has("deploy_interface") {
         node.spec.instance_deploy_interface().map_err(|it| Malformed(it.to_string()))?
@@ -100,7 +103,8 @@ pub(crate) fn described(node: &Node, brought: Brought) -> Result<v1::DeploymentS
     })
 }
 
-/// The node's deploy interface. As in Ironic, a simulated node defaults to `fake`, unless it is given something to deploy.
+/// The node's deploy interface. As in Ironic, a simulated node defaults to `fake`, unless it is
+/// given something to deploy.
 pub(crate) fn deploy_interface(node: &Node) -> DeployInterface {
     let is_fake = node.spec.is_fake()
         && node.spec.deploy_interface.is_none()
@@ -113,16 +117,17 @@ pub(crate) fn deploy_interface(node: &Node) -> DeployInterface {
     if is_fake { DeployInterface::Fake } else { node.spec.deploy_interface() }
 }
 
-/// Whether `instance_info` says what the machine is to run.
+/// Whether `instance_info` names an image, an ISO or a kernel.
 pub(crate) fn describes_deployment(node: &Node) -> bool {
     let info = &node.spec.instance_info;
     ["image_source", "boot_iso", "kernel"].iter().any(|key| info.contains_key(*key))
 }
 
-/// The deployment of an adoption: as described or, where nothing is, one that others have made.
+/// The deployment for an adoption: from `instance_info`, or else a placeholder for an external
+/// installation.
 pub(crate) fn of_adoption(node: &Node) -> Result<v1::DeploymentSpec, Malformed> {
     if describes_deployment(node) {
-        return described(node, Brought::default());
+        return described(node, ProvisionExtras::default());
     }
     // `undeploy` leaves a `noop` deployment running, and powers off any other.
     let interface = if node.spec.deploy_interface() == DeployInterface::Noop {
@@ -136,10 +141,11 @@ pub(crate) fn of_adoption(node: &Node) -> Result<v1::DeploymentSpec, Malformed> 
     })
 }
 
-/// The deployment of a rebuild: as described now or, where nothing is, the one that the node holds. None repeats that.
+/// The deployment for a rebuild: from `instance_info`, or else based on the node's current one.
+/// `None` repeats the current one.
 pub(crate) fn of_rebuild(
     node: &Node,
-    brought: Brought,
+    brought: ProvisionExtras,
 ) -> Result<Option<v1::DeploymentSpec>, Malformed> {
     let is_adopted = |held: &DeploymentSpec| {
         held.deploy_interface == DeployInterface::CustomAgent
@@ -154,7 +160,7 @@ pub(crate) fn of_rebuild(
     if held.is_none() {
         return described(node, brought).map(Some);
     }
-    let Brought { config_drive, deploy_steps } = brought;
+    let ProvisionExtras { config_drive, deploy_steps } = brought;
     let mut root_device = root_device(node)?;
     if held.is_some_and(|it| it.spec.root_device == root_device || !it.spec.uses_disks()) {
         root_device.clear();
@@ -166,10 +172,11 @@ pub(crate) fn of_rebuild(
 
 fn image(info: &Info<'_>, interface: DeployInterface) -> Result<Option<v1::ImageSpec>, Malformed> {
     let source = info.text("image_source")?;
-    // Clients often leave there what is said of images of disks.
+    // Clients often leave keys that apply only to disk images.
     let installs = interface == DeployInterface::Anaconda;
     let of_disk = |key| if installs { Ok(String::new()) } else { info.text(key) };
-    // Ironic's clients repeat the ramdisk's URL as `image_source`, which older versions of Ironic required.
+    // Ironic's clients repeat the ramdisk's URL as `image_source`, which older versions of Ironic
+    // required.
     let needs_image = [DeployInterface::Direct, DeployInterface::Bootc, DeployInterface::Anaconda];
     let is_unused =
         interface == DeployInterface::Ramdisk && (info.has("kernel") || info.has("boot_iso"));
@@ -177,7 +184,7 @@ fn image(info: &Info<'_>, interface: DeployInterface) -> Result<Option<v1::Image
         return Ok(None);
     }
     let mut image_type = of_disk("image_type")?;
-    // Ironic's rule: what comes with a kernel and a ramdisk of its own is one file system.
+    // As in Ironic, an image with its own kernel and ramdisk is a partition image.
     let has_kernel = info.has("kernel") || info.has("ramdisk");
     if !installs && image_type.is_empty() && has_kernel && glance_image(&source).is_none() {
         ImageType::Partition.as_str().clone_into(&mut image_type);
@@ -199,7 +206,7 @@ fn image(info: &Info<'_>, interface: DeployInterface) -> Result<Option<v1::Image
     }))
 }
 
-/// What only `bootc` looks at; another interface is not told, as Ironic does not tell it.
+/// The `bootc` options. As in Ironic, other interfaces ignore them.
 fn bootc(
     info: &Info<'_>,
     interface: DeployInterface,
@@ -218,7 +225,7 @@ pub(crate) fn bootc_options(node: &Node) -> Option<v1::BootcOptions> {
     bootc(&Info(&node.spec.instance_info), DeployInterface::Bootc).ok().flatten()
 }
 
-/// What only `anaconda` looks at.
+/// The `anaconda` options.
 fn anaconda(info: &Info<'_>) -> Result<v1::AnacondaOptions, Malformed> {
     Ok(v1::AnacondaOptions { stage2: info.text("stage2")?, ks_template: info.text("ks_template")? })
 }
@@ -233,7 +240,8 @@ fn partitions(info: &Info<'_>) -> Result<v1::PartitionLayout, Malformed> {
     })
 }
 
-/// A whole-disk image fills the disk, so `root_gb`, which Nova always sends, is the only size that it accepts.
+/// A whole-disk image fills the disk, so `root_gb`, which Nova always sends, is the only size that
+/// it accepts.
 fn check_whole_disk(info: &Info<'_>) -> Result<(), Malformed> {
     for key in ["swap_mb", "ephemeral_gb"] {
         let size = info.number(key)?;
@@ -247,14 +255,14 @@ fn check_whole_disk(info: &Info<'_>) -> Result<(), Malformed> {
     Ok(())
 }
 
-/// That of the instance, else that of the machine.
+/// From `instance_info`, or else from `driver_info`.
 fn download_source(node: &Node) -> Result<String, Malformed> {
     let key = "image_download_source";
     let of_instance = Info(&node.spec.instance_info).text(key)?;
     if of_instance.is_empty() { Info(&node.spec.driver_info).text(key) } else { Ok(of_instance) }
 }
 
-/// Hints of the instance. Those of the machine hold where it has none.
+/// The hints in `instance_info`. Without any, the node's own hints apply.
 fn root_device(node: &Node) -> Result<BTreeMap<String, String>, Malformed> {
     let field = "instance_info/root_device";
     let hints = match node.spec.instance_info.get("root_device") {
@@ -273,7 +281,7 @@ fn root_device(node: &Node) -> Result<BTreeMap<String, String>, Malformed> {
     hints.iter().map(text).collect()
 }
 
-/// `instance_info`, or another object whose values clients write as they like.
+/// `instance_info`, or another object with loosely typed values.
 struct Info<'a>(&'a JsonMap);
 
 impl Info<'_> {
@@ -322,7 +330,7 @@ mod tests {
 
     use super::*;
 
-    /// What a node with `autodetect` and a hint for its disk is to get.
+    /// The deployment of a node with `autodetect` and a root device hint.
     fn detected(instance_info: &Value) -> v1::DeploymentSpec {
         described_for(DeployInterface::Autodetect, instance_info).unwrap()
     }

@@ -4,7 +4,7 @@ use bessemer_domain::CommandBody;
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 
-use super::{Api, Freshness, NodeReference, Requester, judged_version, ports};
+use super::{Api, Freshness, NodeReference, Requester, ports, validated_version};
 use crate::operations::lookup::conductor_address;
 use crate::upstream::conductors;
 
@@ -22,7 +22,7 @@ impl Api {
         let body = CommandBody::AcceptMachine {
             node: node.id,
             // The BMC's address must not change while it is read.
-            expected_version: Some(judged_version(node, request.version)?),
+            expected_version: Some(validated_version(node, request.version)?),
             identity: conductors::identify(&self.transport, &address, node).await?,
             ports,
             force: request.force,

@@ -1,4 +1,4 @@
-//! What a node's BMC told last of its firmware: an event of history, as the state only says which.
+//! The firmware that a node's BMC last reported. The state holds only the revision of that event.
 
 use bessemer_domain::model::node::{Firmware, Node};
 use bessemer_domain::{Event, Revision, Subject, Timestamp};
@@ -9,14 +9,14 @@ use crate::operations::api::Api;
 use crate::operations::event::filter;
 use crate::operations::ledger_error;
 
-/// What was told of a node's firmware.
-pub(crate) struct Told {
+/// A firmware report, with the time and revision of its event.
+pub(crate) struct FirmwareReport {
     pub(crate) firmware: Firmware,
     pub(crate) at: Timestamp,
     pub(crate) revision: Revision,
 }
 
-/// The events at the start of a node's history among which its first firmware record is looked for.
+/// How many of a node's earliest events are searched for its first firmware record.
 const EARLY_EVENTS: usize = 256;
 
 impl Api {
@@ -34,8 +34,9 @@ impl Api {
         Ok(None)
     }
 
-    /// The node's firmware, and when it was told; none when it never was, or so long ago that the event is kept no more.
-    pub(crate) fn firmware_of(&self, node: &Node) -> Result<Option<Told>, Failure> {
+    /// The node's last firmware report. `None` if there is none, or if retention has deleted the
+    /// event.
+    pub(crate) fn firmware_of(&self, node: &Node) -> Result<Option<FirmwareReport>, Failure> {
         let Some(revision) = node.firmware else { return Ok(None) };
         let before = Revision(revision.0.saturating_sub(1));
         let stored = match self.ledger.events_after(before, 1) {
@@ -47,7 +48,7 @@ impl Api {
             Event::FirmwareRecorded { mut firmware } => {
                 // Earlier versions recorded password hashes.
                 bessemer_wire::redact::bios(&mut firmware.bios);
-                Some(Told { firmware: *firmware, at: record.at, revision })
+                Some(FirmwareReport { firmware: *firmware, at: record.at, revision })
             }
             _ => None,
         }))

@@ -82,8 +82,8 @@ impl Api {
         Ok(with_warnings(node, warnings))
     }
 
-    /// Submits the command that was made for `target`. An error in `body` counts only if the request
-    /// is not a retry of one that has an outcome.
+    /// Submits the command that was made for `target`. An error in `body` counts only if the
+    /// request is not a retry of one that has an outcome.
     pub(super) async fn commit_order(
         &self,
         requester: &Requester,

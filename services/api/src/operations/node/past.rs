@@ -1,4 +1,4 @@
-//! Nodes as they were, folded anew from the events they had until then.
+//! Past versions of nodes, rebuilt from their events.
 
 use bessemer_access::Who;
 use bessemer_domain::model::ids::NodeId;
@@ -69,8 +69,8 @@ impl Api {
         Ok(Some(message))
     }
 
-    /// The node as it was when history had come to `revision`, if it was a node of the caller's then. Where the conductors of that
-    /// time are known too, it also says who drove the node and what it was waiting for.
+    /// The node at `revision`, if the caller had access to it then. If the conductors' history is
+    /// retained too, it includes the node's conductor and wait.
     pub(super) fn past_node(
         &self,
         state: &State,
@@ -117,7 +117,8 @@ impl Api {
         Ok(message)
     }
 
-    /// Reads a subject's events up to a revision. False, and none of them, when its first one is kept no more.
+    /// Reads a subject's events up to a revision. Returns false and reads nothing if its first
+    /// event was deleted.
     fn records_until(
         &self,
         state: &State,

@@ -105,7 +105,7 @@ impl Api {
     }
 }
 
-/// The node's own of the facts in a list with commas.
+/// Selects this node's facts from a comma-separated list.
 pub(super) fn own_facts(
     Target { state, node, .. }: Target<'_>,
     all: &str,

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::list::{Filter, history_id};
 use super::{Api, Freshness, NodeReference, Requester};
-use crate::operations::api::{Answers, PERSONS_STREAM_LASTS};
+use crate::operations::api::{ResponseStream, USER_STREAM_LIFETIME};
 use crate::operations::event::filter::record;
 use crate::operations::{ledger_error, project};
 
@@ -57,7 +57,7 @@ impl Api {
         self: &Arc<Self>,
         requester: &Requester,
         request: v1::WatchNodesRequest,
-    ) -> Result<Answers<v1::WatchNodesResponse>, Failure> {
+    ) -> Result<ResponseStream<v1::WatchNodesResponse>, Failure> {
         let who = requester.who.clone();
         let filter = Filter::try_new(request.filter.unwrap_or_default())?;
         let state = self.state(Freshness::Latest).await?;
@@ -75,7 +75,7 @@ impl Api {
         let is_known = request.after_revision <= state.tip().revision.0
             && (request.history_id.is_empty() || request.history_id == history_id(&state));
         // Such a client authenticates again with its next stream.
-        let ends_at = matches!(who, Who::Known(_)).then(|| Instant::now() + PERSONS_STREAM_LASTS);
+        let ends_at = matches!(who, Who::Known(_)).then(|| Instant::now() + USER_STREAM_LIFETIME);
         let mut watcher = Watcher {
             api: Arc::clone(self),
             who,

@@ -36,7 +36,7 @@ pub(crate) struct ProjectEvents {
 /// A lease, as far as the node's history has been read.
 #[derive(Default)]
 struct Lease {
-    /// Of the last event that was read.
+    /// The sequence number of the last event read.
     sequence: u64,
     /// The first revision of the lease. `None` if no retained event has a lessee.
     start: Option<u64>,

@@ -13,14 +13,14 @@ use serde_json::{Value, json};
 
 use super::Shared;
 use super::answer;
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::fault::Fault;
 use super::node::interfaces::{KINDS, hardware_type, kind};
 use super::query::Query;
 use super::shown::Links;
 use crate::operations::api::Freshness;
 
-/// Versions of the API with which these came.
+/// The microversions that introduced these features.
 const RAID_SINCE: u16 = 12;
 const PROPERTIES_LINK_SINCE: u16 = 14;
 const INTERFACES_SINCE: u16 = 30;
@@ -32,7 +32,7 @@ type Drivers = BTreeMap<String, Vec<String>>;
 /// `GET /v1/drivers`
 pub(super) async fn list(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
     let mut query = Query::new(pairs);
@@ -64,7 +64,7 @@ pub(super) async fn list(
 /// `GET /v1/drivers/{name}`
 pub(super) async fn show(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(name): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
@@ -84,7 +84,7 @@ pub(super) async fn properties(rest: Shared, Path(name): Path<String>) -> Result
 /// `GET /v1/drivers/{name}/raid/logical_disk_properties`
 pub(super) async fn logical_disk_properties(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(name): Path<String>,
 ) -> Result<Response, Fault> {
     if asked.version.0 < RAID_SINCE {
@@ -107,7 +107,7 @@ pub(super) async fn vendor_passthru(rest: Shared, Path(name): Path<String>) -> F
     find(&rest, &name).await.err().unwrap_or_else(Fault::no_vendor)
 }
 
-/// The driver that Ironic calls so, and the conductors that have it.
+/// Finds a driver by its Ironic name, with the conductors that have it.
 async fn find(rest: &Shared, name: &str) -> Result<(String, Vec<String>), Fault> {
     let mut drivers = rest.api.look(Freshness::Latest, drivers).await?;
     let found = drivers.keys().find(|driver| hardware_type(driver) == name).cloned();
@@ -128,7 +128,7 @@ fn drivers(state: &State) -> Drivers {
     drivers
 }
 
-fn fields(query: &mut Query, asked: &Asked) -> Result<Option<Vec<String>>, Fault> {
+fn fields(query: &mut Query, asked: &RequestContext) -> Result<Option<Vec<String>>, Fault> {
     match query.take("fields") {
         Some(_) if asked.version.0 < FIELDS_SINCE => Err(Fault::since("`fields`", FIELDS_SINCE)),
         fields => Ok(fields.map(|it| it.split(',').map(|it| it.trim().to_owned()).collect())),
@@ -143,7 +143,13 @@ fn chosen(mut driver: Value, fields: Option<&[String]>) -> Value {
     driver
 }
 
-fn shown(rest: &Shared, driver: &str, hosts: &[String], asked: &Asked, detail: bool) -> Value {
+fn shown(
+    rest: &Shared,
+    driver: &str,
+    hosts: &[String],
+    asked: &RequestContext,
+    detail: bool,
+) -> Value {
     let name = hardware_type(driver);
     let mut shown = json!({
         "name": name,

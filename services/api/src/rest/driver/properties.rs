@@ -1,10 +1,11 @@
-//! What can be said of a node with a driver, key by key. Clients look for `Required.` at the end, as Ironic writes it.
+//! Descriptions of each driver's keys. Clients look for `Required.` at the end, as Ironic writes
+//! it.
 
 use std::collections::BTreeMap;
 
 use bessemer_domain::model::node::HardwareType;
 
-/// A key, and what it means.
+/// A key and its description.
 type Property = (&'static str, &'static str);
 
 const FAKE: &[Property] = &[
@@ -93,7 +94,8 @@ pub(super) fn of_driver(driver: &str) -> BTreeMap<&'static str, &'static str> {
 mod tests {
     use super::*;
 
-    /// The keys are read by conductors, which a member does not depend on; `docs/guides/bmcs.md` keeps both in step.
+    /// The keys are read by conductors, which a member does not depend on; `docs/guides/bmcs.md`
+    /// keeps both in step.
     #[test]
     fn bmc_keys_match_the_documentation() {
         let guide = include_str!("../../../../../docs/guides/bmcs.md");

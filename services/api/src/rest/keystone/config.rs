@@ -1,11 +1,13 @@
-//! The `[rest_keystone]` table: where Keystone is, who this service is there, and what its roles and projects mean here.
+//! The `[rest_keystone]` table: Keystone's URL, the service account, and the mapping of roles and
+//! projects.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// The `[rest_keystone]` table. Fields that `[keystone_authtoken]` of other OpenStack services has, too, have its names.
+/// The `[rest_keystone]` table. Keys shared with OpenStack's `[keystone_authtoken]` have the same
+/// names.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeystoneConfig {
@@ -38,14 +40,15 @@ pub struct KeystoneConfig {
     /// File with the application credential's secret.
     #[serde(default)]
     pub application_credential_secret_file: Option<PathBuf>,
-    /// Roles of services that act for a user. With such a token in `X-Service-Token`, the user's token may be expired.
+    /// Roles of services that act for a user. With such a token in `X-Service-Token`, the user's
+    /// token may be expired.
     #[serde(default = "default_service_token_roles")]
     pub service_token_roles: Vec<String>,
     /// How long a validated token is cached. A revoked token can stay valid for this long.
     #[serde(default = "default_cache_seconds")]
     pub token_cache_seconds: u32,
-    /// Projects, by name or id, whose users see all nodes, like system-scoped users. Others see the nodes that their
-    /// project owns or leases.
+    /// Projects, by name or id, whose users see all nodes, like system-scoped users. Others see the
+    /// nodes that their project owns or leases.
     #[serde(default = "default_system_projects")]
     pub system_projects: Vec<String>,
     /// Maps Keystone roles to `admin`, `operator` or `reader`. The highest applies.
@@ -61,7 +64,7 @@ fn service_project() -> String {
     "service".to_owned()
 }
 
-/// As other services of OpenStack have it.
+/// The default of other OpenStack services.
 const fn default_cache_seconds() -> u32 {
     300
 }

@@ -1,4 +1,4 @@
-//! Tokens of OpenStack's Keystone: who has one, as Keystone says, and what that is here.
+//! Validates Keystone tokens and maps them to identities.
 
 mod config;
 mod remembered;
@@ -17,50 +17,51 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 pub use self::config::KeystoneConfig;
-use self::remembered::Remembered;
-use self::service::{Service, Unanswered};
+use self::remembered::TokenCache;
+use self::service::{KeystoneError, Service};
 use self::token::Mapping;
 use super::answer;
 use super::fault::Fault;
 use crate::operations::api::now;
 
-/// Tokens that Keystone is asked about at once; others wait, and find the answer if it was about the same one.
-const ASKED_AT_ONCE: usize = 16;
+/// The most concurrent validations. Other requests wait, and may then find their token in the
+/// cache.
+const VALIDATIONS_MAX: usize = 16;
 
-/// What a token that Keystone knows is here.
+/// The result of validating a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Standing {
-    /// Who has it; the user's name where that is nobody here.
+struct TokenInfo {
+    /// The identity, or the user's name if the token maps to none.
     who: Result<Identity, String>,
-    /// Whether it is a service's, which may call for somebody whose own token has ended.
+    /// Whether it is a service token, which may accompany a user's expired token.
     is_service: bool,
 }
 
-/// Lets in who has a token.
+/// Authenticates requests by Keystone token.
 #[derive(Debug)]
 pub(super) struct Keystone {
     service: Service,
     mapping: Mapping,
-    remembered: Remembered,
+    remembered: TokenCache,
     asking: Semaphore,
-    /// Where tokens are to be had.
+    /// Where clients obtain tokens.
     uri: String,
 }
 
 impl Keystone {
     /// # Errors
-    /// What is wrong with the table. Keystone itself need not be there yet.
+    /// If the configuration is invalid. Keystone need not be reachable yet.
     pub(super) fn try_new(config: &KeystoneConfig) -> Result<Self, String> {
         Ok(Self {
             service: Service::try_new(config)?,
             mapping: Mapping::try_new(config)?,
-            remembered: Remembered::new(Duration::from_secs(config.token_cache_seconds.into())),
-            asking: Semaphore::new(ASKED_AT_ONCE),
+            remembered: TokenCache::new(Duration::from_secs(config.token_cache_seconds.into())),
+            asking: Semaphore::new(VALIDATIONS_MAX),
             uri: config.www_authenticate_uri.as_ref().unwrap_or(&config.auth_url).clone(),
         })
     }
 
-    /// Who calls `what` with this token, and with a service's beside it if one calls for them.
+    /// Authenticates a call to `what` by the user's token and an optional service token.
     pub(super) async fn who(
         &self,
         guard: &Guard,
@@ -72,8 +73,8 @@ impl Keystone {
         let Some(token) = token else { return Ok(Who::Nobody) };
         let what = what.to_owned();
         let refusal = match self.checked(token, service_token).await {
-            Ok(Ok(Standing { who: Ok(identity), .. })) => return Ok(Who::Known(identity)),
-            Ok(Ok(Standing { who: Err(who), .. })) => {
+            Ok(Ok(TokenInfo { who: Ok(identity), .. })) => return Ok(Who::Known(identity)),
+            Ok(Ok(TokenInfo { who: Err(who), .. })) => {
                 let needed = "a role that rest_keystone.roles names, for a project or the system";
                 Refusal::Denied { who, what, needed: needed.to_owned() }
             }
@@ -95,55 +96,55 @@ impl Keystone {
         Err(Failure::from(refusal).into())
     }
 
-    /// What the token is, or why it is nothing. As by keystonemiddleware, a service's token must be one, and then the other may have
-    /// ended: what somebody asked for may take longer than their token is good.
+    /// Validates the tokens. As in keystonemiddleware, a service token must have a service role,
+    /// and the user's token may then be expired, because an operation can outlast it.
     async fn checked(
         &self,
         token: &str,
         service_token: Option<&str>,
-    ) -> Result<Result<Standing, &'static str>, Unanswered> {
+    ) -> Result<Result<TokenInfo, &'static str>, KeystoneError> {
         if let Some(service_token) = service_token
-            && !self.standing(service_token, false).await?.is_some_and(|it| it.is_service)
+            && !self.token_info(service_token, false).await?.is_some_and(|it| it.is_service)
         {
             return Ok(Err(
                 "X-Service-Token is not a valid service token: Keystone must accept it, and it needs a role in \
                  rest_keystone.service_token_roles",
             ));
         }
-        let standing = self.standing(token, service_token.is_some()).await?;
-        Ok(standing.ok_or(
+        let token_info = self.token_info(token, service_token.is_some()).await?;
+        Ok(token_info.ok_or(
             "Keystone does not know the token, or it has expired, or it is of an application \
              credential with access rules, which are not supported",
         ))
     }
 
-    async fn standing(
+    async fn token_info(
         &self,
         token: &str,
-        may_have_ended: bool,
-    ) -> Result<Option<Standing>, Unanswered> {
-        if let Some(standing) = self.remembered.of(token, may_have_ended, Instant::now()) {
-            return Ok(Some(standing));
+        allow_expired: bool,
+    ) -> Result<Option<TokenInfo>, KeystoneError> {
+        if let Some(token_info) = self.remembered.of(token, allow_expired, Instant::now()) {
+            return Ok(Some(token_info));
         }
         let _permit = self.asking.acquire().await;
-        if let Some(standing) = self.remembered.of(token, may_have_ended, Instant::now()) {
-            return Ok(Some(standing));
+        if let Some(token_info) = self.remembered.of(token, allow_expired, Instant::now()) {
+            return Ok(Some(token_info));
         }
-        let told = self.service.look_up(token, may_have_ended).await?;
+        let told = self.service.look_up(token, allow_expired).await?;
         let Some(told) = told else { return Ok(None) };
-        let standing = Standing {
+        let token_info = TokenInfo {
             who: self.mapping.identity(&told).ok_or_else(|| told.user.name.clone()),
             is_service: self.mapping.is_service(&told),
         };
         if let Some(end) = told.expires_at() {
             let good_for = end.as_micros().saturating_sub(now().as_micros());
             let good_for = Duration::from_micros(good_for);
-            self.remembered.keep(token, standing.clone(), good_for, Instant::now());
+            self.remembered.keep(token, token_info.clone(), good_for, Instant::now());
         }
-        Ok(Some(standing))
+        Ok(Some(token_info))
     }
 
-    /// 401, and where tokens are to be had.
+    /// A 401 response with Keystone's URL.
     pub(super) fn unauthorized(&self) -> Response {
         let message = format!(
             "X-Auth-Token must hold a valid token issued by {}; X-Service-Token, if sent, must hold a service token",

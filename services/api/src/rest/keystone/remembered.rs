@@ -1,4 +1,4 @@
-//! What Keystone said of tokens, kept for a while, so that it is not asked at every request.
+//! Caches validated tokens, to avoid a call to Keystone for every request.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -7,54 +7,59 @@ use std::time::Duration;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
-use super::Standing;
+use super::TokenInfo;
 
-/// Most tokens that are remembered.
+/// The cache's capacity.
 const TOKENS_MAX: usize = 10_000;
 
-/// What Keystone said of tokens.
 #[derive(Debug)]
-pub(super) struct Remembered {
-    /// By salted digests: nobody can take a token out of this.
-    known: Mutex<HashMap<[u8; 32], Known>>,
+pub(super) struct TokenCache {
+    /// Keyed by salted digest, so that no token can be recovered from the cache.
+    known: Mutex<HashMap<[u8; 32], CacheEntry>>,
     salt: [u8; 16],
     longest: Duration,
 }
 
 #[derive(Debug)]
-struct Known {
-    standing: Standing,
-    /// When the token ends, if that comes before `until`.
+struct CacheEntry {
+    token_info: TokenInfo,
+    /// The token's expiry, if earlier than `until`.
     good_until: Instant,
     until: Instant,
 }
 
-impl Remembered {
-    /// Nothing is kept for longer than `longest`.
+impl TokenCache {
+    /// `longest` is the maximum lifetime of an entry.
     pub(super) fn new(longest: Duration) -> Self {
         Self { known: Mutex::default(), salt: bessemer_random::bytes(), longest }
     }
 
-    /// What the token is, if that was said not long ago.
-    pub(super) fn of(&self, token: &str, may_have_ended: bool, now: Instant) -> Option<Standing> {
+    /// The token's cached result, if it is still valid.
+    pub(super) fn of(&self, token: &str, allow_expired: bool, now: Instant) -> Option<TokenInfo> {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let found = known.get(&self.digest(token))?;
-        let until = if may_have_ended { found.until } else { found.good_until };
-        (now < until).then(|| found.standing.clone())
+        let until = if allow_expired { found.until } else { found.good_until };
+        (now < until).then(|| found.token_info.clone())
     }
 
-    /// Keeps what was said of a token that is good for so much longer.
-    pub(super) fn keep(&self, token: &str, standing: Standing, good_for: Duration, now: Instant) {
+    /// Caches the result for a token that expires in `good_for`.
+    pub(super) fn keep(
+        &self,
+        token: &str,
+        token_info: TokenInfo,
+        good_for: Duration,
+        now: Instant,
+    ) {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() >= TOKENS_MAX {
             known.retain(|_, known| now < known.until);
         }
-        // Rather all are asked for again than that one is sought out each time.
+        // Clearing the cache avoids searching for an entry to evict at every insertion.
         if known.len() >= TOKENS_MAX {
             known.clear();
         }
         let (good_until, until) = (now + good_for.min(self.longest), now + self.longest);
-        known.insert(self.digest(token), Known { standing, good_until, until });
+        known.insert(self.digest(token), CacheEntry { token_info, good_until, until });
     }
 
     fn digest(&self, token: &str) -> [u8; 32] {
@@ -68,18 +73,18 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn standing(name: &str) -> Standing {
-        Standing { who: Err(name.to_owned()), is_service: false }
+    fn token_info(name: &str) -> TokenInfo {
+        TokenInfo { who: Err(name.to_owned()), is_service: false }
     }
 
     #[test]
-    fn nothing_is_kept_longer_than_it_is_good() {
-        let (remembered, now) = (Remembered::new(10 * SECOND), Instant::now());
-        remembered.keep("short", standing("a"), 3 * SECOND, now);
-        remembered.keep("long", standing("b"), 1000 * SECOND, now);
-        let of = |token, may_have_ended, seconds: u32| {
-            let found = remembered.of(token, may_have_ended, now + seconds * SECOND);
-            found.map(|standing| standing.who.unwrap_err())
+    fn expires_cached_tokens() {
+        let (remembered, now) = (TokenCache::new(10 * SECOND), Instant::now());
+        remembered.keep("short", token_info("a"), 3 * SECOND, now);
+        remembered.keep("long", token_info("b"), 1000 * SECOND, now);
+        let of = |token, allow_expired, seconds: u32| {
+            let found = remembered.of(token, allow_expired, now + seconds * SECOND);
+            found.map(|token_info| token_info.who.unwrap_err())
         };
         assert_eq!(of("short", false, 2).as_deref(), Some("a"));
         assert_eq!(of("short", false, 3), None);
@@ -91,10 +96,10 @@ mod tests {
     }
 
     #[test]
-    fn it_does_not_grow_without_end() {
-        let (remembered, now) = (Remembered::new(10 * SECOND), Instant::now());
+    fn bounds_cache_size() {
+        let (remembered, now) = (TokenCache::new(10 * SECOND), Instant::now());
         for number in 0..TOKENS_MAX + 5 {
-            remembered.keep(&number.to_string(), standing("a"), SECOND, now);
+            remembered.keep(&number.to_string(), token_info("a"), SECOND, now);
         }
         assert_eq!(remembered.known.lock().unwrap().len(), 5);
         assert!(remembered.of(&(TOKENS_MAX + 4).to_string(), false, now).is_some());

@@ -1,4 +1,4 @@
-//! This service as a client of Keystone's: it signs in, and asks what others' tokens stand for.
+//! The Keystone client, which signs in as the service and validates callers' tokens.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,34 +14,33 @@ use tokio::sync::Mutex;
 use super::config::KeystoneConfig;
 use super::token::Token;
 
-/// Whose token it is that asks, and the one that is asked about.
+/// The headers for the service's own token and for the token to validate.
 const AUTH_TOKEN: HeaderName = HeaderName::from_static("x-auth-token");
 const SUBJECT_TOKEN: HeaderName = HeaderName::from_static("x-subject-token");
 
-/// How long Keystone may take for an answer.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+/// The timeout of a request to Keystone.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// This service as a client of Keystone's.
 #[derive(Debug)]
 pub(super) struct Service {
     http: Client,
-    /// Where tokens are, both those that are asked for and those that are asked about.
+    /// The endpoint that issues and validates tokens.
     tokens: Url,
     credentials: Credentials,
-    /// Its own token, from when it is needed first.
+    /// The service's own token, obtained on first use.
     own: Mutex<Option<HeaderValue>>,
 }
 
-/// How it proves who it is. Secrets stay in their files.
+/// The service's credentials. Secrets stay in their files.
 #[derive(Debug)]
 struct Credentials {
     account: Account,
     secret_file: PathBuf,
 }
 
-/// Why nothing can be said of a token.
+/// A failure to get a validation result from Keystone.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Unanswered {
+pub(super) enum KeystoneError {
     #[error("Keystone does not answer")]
     Silent(#[from] reqwest::Error),
     #[error(transparent)]
@@ -58,7 +57,7 @@ pub(super) enum Unanswered {
 
 impl Service {
     /// # Errors
-    /// What is wrong with the table.
+    /// If the configuration is invalid.
     pub(super) fn try_new(config: &KeystoneConfig) -> Result<Self, String> {
         let tokens = Url::parse(&format!("{}?nocatalog", tokens_url(&config.auth_url)));
         let tokens = tokens.ok().filter(|url| matches!(url.scheme(), "http" | "https"));
@@ -66,7 +65,7 @@ impl Service {
             format!("has auth_url `{}`, which is not an http:// or https:// URL", config.auth_url)
         })?;
         let mut http = bessemer_runtime::http_client()
-            .timeout(ANSWER_LIMIT)
+            .timeout(REQUEST_TIMEOUT)
             .redirect(reqwest::redirect::Policy::none());
         if let Some(file) = &config.ca_file {
             let wrong = |error: String| format!("has ca_file {}: {error}", file.display());
@@ -78,30 +77,31 @@ impl Service {
         Ok(Self { http, tokens, credentials: Credentials::try_new(config)?, own: Mutex::default() })
     }
 
-    /// What a token stands for; nothing where Keystone does not know it. One that ended not long ago it tells of only if that is asked.
+    /// Validates a token; `None` if Keystone does not know it. A recently expired token is returned
+    /// only with `allow_expired`.
     pub(super) async fn look_up(
         &self,
         token: &str,
-        may_have_ended: bool,
-    ) -> Result<Option<Token>, Unanswered> {
+        allow_expired: bool,
+    ) -> Result<Option<Token>, KeystoneError> {
         let own = self.own_token(None).await?;
-        let mut answer = self.ask(&own, token, may_have_ended).await?;
+        let mut answer = self.ask(&own, token, allow_expired).await?;
         if answer.status() == StatusCode::UNAUTHORIZED {
-            // Ours has ended; of the other one it would be 404.
+            // The service's token has expired; an invalid subject token would give 404.
             let next = self.own_token(Some(own)).await?;
-            answer = self.ask(&next, token, may_have_ended).await?;
+            answer = self.ask(&next, token, allow_expired).await?;
         }
         match answer.status() {
             StatusCode::OK => {
                 #[derive(Deserialize)]
-                struct Told {
+                struct TokenResponse {
                     token: Token,
                 }
-                let told: Told = serde_json::from_slice(&answer.bytes().await?)?;
+                let told: TokenResponse = serde_json::from_slice(&answer.bytes().await?)?;
                 Ok(Some(told.token))
             }
             StatusCode::NOT_FOUND => Ok(None),
-            status => Err(Unanswered::NotTold(status)),
+            status => Err(KeystoneError::NotTold(status)),
         }
     }
 
@@ -109,18 +109,19 @@ impl Service {
         &self,
         own: &HeaderValue,
         token: &str,
-        may_have_ended: bool,
-    ) -> Result<Response, Unanswered> {
+        allow_expired: bool,
+    ) -> Result<Response, KeystoneError> {
         let mut url = self.tokens.clone();
-        if may_have_ended {
+        if allow_expired {
             url.query_pairs_mut().append_pair("allow_expired", "1");
         }
         let request = self.http.get(url).header(AUTH_TOKEN, own);
         Ok(request.header(SUBJECT_TOKEN, token).send().await?)
     }
 
-    /// The token of this service: the one that it has, unless that is the one that has `ended`. Who comes meanwhile waits.
-    async fn own_token(&self, ended: Option<HeaderValue>) -> Result<HeaderValue, Unanswered> {
+    /// The service's cached token, renewed if it equals `ended`. Concurrent callers wait for the
+    /// renewal.
+    async fn own_token(&self, ended: Option<HeaderValue>) -> Result<HeaderValue, KeystoneError> {
         let mut own = self.own.lock().await;
         if let Some(token) = own.as_ref().filter(|own| Some(*own) != ended.as_ref()) {
             return Ok(token.clone());
@@ -130,7 +131,7 @@ impl Service {
         Ok(token)
     }
 
-    async fn sign_in(&self) -> Result<HeaderValue, Unanswered> {
+    async fn sign_in(&self) -> Result<HeaderValue, KeystoneError> {
         let Credentials { account, secret_file } = &self.credentials;
         let secret = String::from_utf8_lossy(&secret(secret_file)?).into_owned();
         let (token, _) = account.log_in(&self.http, self.tokens.as_str(), &secret).await?;

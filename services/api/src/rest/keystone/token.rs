@@ -1,4 +1,4 @@
-//! What a token of Keystone's stands for, and who that is here.
+//! Keystone's token document, and its mapping to an identity.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,15 @@ use serde::Deserialize;
 
 use super::config::KeystoneConfig;
 
-/// What Keystone says of a token.
+/// The token in Keystone's validation response.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub(super) struct Token {
     expires_at: String,
     pub(super) user: User,
     #[serde(default)]
     roles: Vec<Named>,
-    /// What the roles are for: at most one of the two. Tokens for a domain, or for nothing, have neither.
+    /// The scope: at most one of `project` and `system`. Domain-scoped and unscoped tokens have
+    /// neither.
     #[serde(default)]
     project: Option<Project>,
     #[serde(default)]
@@ -49,26 +50,26 @@ struct System {
 }
 
 impl Token {
-    /// When it ends; none where that is not told in words that are known.
+    /// `None` if the timestamp cannot be parsed.
     pub(super) fn expires_at(&self) -> Option<Timestamp> {
         self.expires_at.parse().ok().map(|at| time::from_proto(&at))
     }
 }
 
-/// What Keystone's roles and projects are here.
+/// Maps Keystone's roles and projects to ours.
 #[derive(Debug)]
 pub(super) struct Mapping {
     roles: BTreeMap<String, Role>,
     service_roles: Vec<String>,
     system_projects: Vec<String>,
-    /// In which those projects are: whoever rules another domain can give any name to a project there. People of others are
-    /// told by theirs, too.
+    /// The domain of `system_projects`, since another domain's admin can give a project any name.
+    /// Names of users from other domains include their domain.
     domain: String,
 }
 
 impl Mapping {
     /// # Errors
-    /// What is wrong with the table: a role that there is not.
+    /// If the configuration names an unknown role.
     pub(super) fn try_new(config: &KeystoneConfig) -> Result<Self, String> {
         let role = |(theirs, ours): (&String, &String)| {
             let role = ours.parse::<Role>().ok().filter(|role| role.is_of_a_person());
@@ -84,9 +85,9 @@ impl Mapping {
         })
     }
 
-    /// Who has the token; none where its roles are nothing here, or are for neither a project nor the system.
+    /// `None` if the token has no mapped role, or is scoped to neither a project nor the system.
     pub(super) fn identity(&self, token: &Token) -> Option<Identity> {
-        // The highest comes first.
+        // The highest role sorts first.
         let role = *token.roles.iter().filter_map(|role| self.roles.get(&role.name)).min()?;
         let project = match (&token.system, &token.project) {
             (Some(System { all: true }), None) => None,
@@ -100,11 +101,11 @@ impl Mapping {
         } else {
             Identity::try_new(role, &format!("{name}@{}", domain.name), project)
         };
-        // Names may hold anything; ids do not.
+        // Fall back to the id, because a name may contain any character.
         named.or_else(|_| Identity::try_new(role, id, project)).ok()
     }
 
-    /// Whether it is a service's, which may call for others.
+    /// Whether the token has a service role, and so may act for users.
     pub(super) fn is_service(&self, token: &Token) -> bool {
         token.roles.iter().any(|role| self.service_roles.contains(&role.name))
     }
@@ -129,7 +130,7 @@ mod tests {
         serde_json::from_value(config).unwrap()
     }
 
-    /// Role, name and project of who has a token for `scope`.
+    /// The role, name and project that a token for `scope` maps to.
     fn who(config: &KeystoneConfig, roles: &[&str], scope: Value) -> Option<String> {
         user(config, ("alice", "Default"), roles, scope)
     }
@@ -155,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn the_system_sees_all_nodes_and_a_project_its_own() {
+    fn maps_system_and_project_scopes() {
         let (config, system) = (config(json!({})), json!({ "system": { "all": true } }));
         let mine = || project("mine", "Default");
         let cases = [
@@ -164,7 +165,7 @@ mod tests {
             (&["reader", "member"], mine(), Some("bessemer://operator/alice?project=p1")),
             (&["admin"], mine(), Some("bessemer://admin/alice?project=p1")),
             (&["service"], project("service", "Default"), Some("bessemer://operator/alice")),
-            // Whoever rules another domain can name a project there as they like.
+            // Another domain's admin can give a project any name.
             (&["admin"], project("service", "Evil"), Some("bessemer://admin/alice?project=p1")),
             (&["gardener"], system, None),
             (&[], mine(), None),
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_has_the_name_of_another_in_history() {
+    fn maps_distinct_users_to_distinct_actors() {
         let (config, system) = (config(json!({})), json!({ "system": { "all": true } }));
         for (name, domain, expected) in [
             ("alice", "Default", "bessemer://reader/alice"),
@@ -194,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn roles_and_projects_are_what_the_table_says() {
+    fn applies_configured_roles_and_projects() {
         let roles = json!({ "baremetal_observer": "reader" });
         let config = config(json!({ "system_projects": ["p1"], "roles": roles }));
         let of_p1 = who(&config, &["admin", "baremetal_observer"], project("metal", "Any"));

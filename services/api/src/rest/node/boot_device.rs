@@ -1,4 +1,5 @@
-//! `…/management/boot_device`: what the machine boots when it is next powered on or rebooted by request.
+//! `…/management/boot_device`: what the machine boots when it is next powered on or rebooted by
+//! request.
 
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -9,13 +10,13 @@ use serde_json::{Value, json};
 
 use super::{reference, set_field};
 use crate::operations::api::Freshness;
-use crate::rest::asked::Asked;
+use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::value::{flag, text};
 use crate::rest::{Shared, answer};
 
-/// A device as Ironic calls it.
+/// A device's name in Ironic.
 const fn name(device: BootOnce) -> &'static str {
     match device {
         BootOnce::Network => "pxe",
@@ -52,7 +53,7 @@ pub(in crate::rest) async fn supported(
 /// `PUT /v1/nodes/{node}/management/boot_device`
 pub(in crate::rest) async fn set(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {

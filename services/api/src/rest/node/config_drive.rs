@@ -13,10 +13,10 @@ use crate::operations::instance_info::config_drive::{read, volume};
 use crate::rest::body::PROVISION_BYTES_MAX;
 use crate::rest::fault::Fault;
 
-/// How long a volume may take to arrive.
+/// The timeout for downloading a volume.
 const FETCH_LIMIT: Duration = Duration::from_secs(60);
 
-/// The config drive that a request brings. One that it names is fetched, if it is below one of `allowed`.
+/// Parses a request's config drive. A URL is fetched if it starts with one of `allowed`.
 pub(super) async fn take(
     given: Value,
     allowed: &[Url],
@@ -32,10 +32,10 @@ pub(super) async fn take(
     Ok(Some(taken.map_err(|_| bessemer_wire::Failure::Stopping)??))
 }
 
-/// A member reaches much that its callers do not. No URL is repeated: its query may be a secret.
+/// Prevents server-side request forgery. Errors omit the URL, whose query may be a secret.
 fn checked(url: &str, allowed: &[Url]) -> Result<Url, Fault> {
     let url = Url::parse(url).map_err(|error| wrong(&format!("is not a URL: {error}")))?;
-    // Some servers take these for a way out of a directory.
+    // Some servers allow path traversal through these.
     let path = url.path().to_ascii_lowercase();
     let is_plain = !["%2f", "%5c", ";"].iter().any(|part| path.contains(part));
     if is_plain && allowed.iter().any(|prefix| url.as_str().starts_with(prefix.as_str())) {
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_below_an_allowed_directory_is_fetched() {
+    fn allows_only_configured_url_prefixes() {
         let allowed = [Url::parse("https://swift.example/drives/").unwrap()];
         checked("https://SWIFT.example:443/drives/n1?temp_url_sig=x", &allowed).unwrap();
         for url in [

@@ -9,7 +9,7 @@ use bessemer_proto::v1;
 
 use super::{reference, set_field};
 use crate::operations::api::Freshness;
-use crate::rest::asked::Asked;
+use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::value::Fields;
@@ -31,7 +31,7 @@ pub(in crate::rest) async fn console(
 pub(in crate::rest) async fn set_console(
     rest: Shared,
     Path(node): Path<String>,
-    asked: Asked,
+    asked: RequestContext,
     body: Body,
 ) -> Result<StatusCode, Fault> {
     let is_fake = reference(&node)?

@@ -1,4 +1,4 @@
-//! The fields of a node, one line each: name, the version it came with, and where its value is.
+//! A node's fields: name, first microversion and accessor.
 
 use bessemer_domain::Timestamp;
 use bessemer_domain::model::node::{
@@ -13,9 +13,8 @@ use super::raid;
 use crate::operations::instance_info::deploy_interface;
 
 use crate::rest::resource::{Context, Field, Resource};
-use crate::rest::shown::{Links, Shown, optional, text, texts};
+use crate::rest::shown::{FieldValue, Links, optional, text, texts};
 
-/// Nodes.
 pub(in crate::rest) const NODE: Resource<Node> =
     Resource::new("nodes", FIELDS, |node| node.id.to_string());
 
@@ -37,7 +36,7 @@ pub(super) const STATES: &[&str] = &[
 type F = Field<Node>;
 
 const FIELDS: &[F] = &[
-    F::new("uuid", 1, |node, _| Shown::Name(&node.id)).summary(),
+    F::new("uuid", 1, |node, _| FieldValue::Name(&node.id)).summary(),
     F::new("name", 5, |node, _| optional(node.name.as_ref())).summary(),
     F::new("instance_uuid", 1, |node, _| optional(node.allocation.as_ref())).summary(),
     F::new("maintenance", 1, |node, _| node.maintenance.is_some().into()).summary(),
@@ -57,7 +56,7 @@ const FIELDS: &[F] = &[
     F::new("last_error", 1, |node, _| last_error(node)),
     F::new("fault", 42, |node, _| fault(node).into()),
     F::new("reservation", 1, |node, context| {
-        // Clients tell by this whether virtual media are attached yet.
+        // Clients use this to detect whether virtual media are attached yet.
         if !node.management.requests.is_empty() {
             return optional(context.state.owner(node));
         }
@@ -67,10 +66,10 @@ const FIELDS: &[F] = &[
     F::new("conductor_group", 46, |node, _| node.spec.conductor_group.as_str().into()),
     F::new("driver", 1, |node, _| hardware_type(&node.spec.driver).into()),
     F::new("driver_info", 1, |node, _| mask::masked(&node.spec.driver_info).into()).unsortable(),
-    F::new("driver_internal_info", 3, |node, _| found_out(node).into()).unsortable(),
+    F::new("driver_internal_info", 3, |node, _| resolved_info(node).into()).unsortable(),
     F::new("instance_info", 1, |node, _| instance_info(node).into()).unsortable(),
-    F::new("properties", 1, |node, _| Shown::Object(&node.spec.properties)).unsortable(),
-    F::new("extra", 1, |node, _| Shown::Object(&node.spec.extra)).unsortable(),
+    F::new("properties", 1, |node, _| FieldValue::Object(&node.spec.properties)).unsortable(),
+    F::new("extra", 1, |node, _| FieldValue::Object(&node.spec.extra)).unsortable(),
     F::new("resource_class", 21, |node, _| text(&node.spec.resource_class)),
     F::new("description", 51, |node, _| text(&node.spec.description)),
     F::new("owner", 50, |node, _| text(&node.spec.owner)),
@@ -108,28 +107,28 @@ const FIELDS: &[F] = &[
     F::new("inspection_finished_at", 6, |node, context| {
         inspected(node).1.or_else(|| context.state.inspected_at(node.id)).into()
     }),
-    F::new("created_at", 1, |node, _| Shown::At(node.created_at)),
+    F::new("created_at", 1, |node, _| FieldValue::At(node.created_at)),
     F::new("updated_at", 1, |node, _| (node.version > 1).then_some(node.updated_at).into()),
     F::new("instance_name", 104, |node, _| text(&node.spec.instance_name)),
-    F::new("network_data", 66, |node, _| Shown::Object(&node.spec.network_data)).unsortable(),
+    F::new("network_data", 66, |node, _| FieldValue::Object(&node.spec.network_data)).unsortable(),
     F::new("boot_mode", 75, |node, _| node.machine.boot_mode.map(BootMode::as_str).into()),
     F::new("secure_boot", 75, |node, _| {
-        node.machine.secure_boot.map_or(Shown::Nothing, Shown::from)
+        node.machine.secure_boot.map_or(FieldValue::Nothing, FieldValue::from)
     }),
     F::new("disable_power_off", 95, |node, _| node.spec.disable_power_off.into()),
     F::new("health", 109, |node, _| {
-        node.machine.health.map_or(Shown::Nothing, |health| Shown::Text(health.as_str()))
+        node.machine.health.map_or(FieldValue::Nothing, |health| FieldValue::Text(health.as_str()))
     }),
     F::new("console_enabled", 1, |node, _| node.spec.console_enabled.into()),
-    // Links to what belongs to it.
+    // Links to subresources.
     F::new("ports", 1, |node, context| children(node, context, "ports")).unsortable(),
     F::new("portgroups", 24, |node, context| children(node, context, "portgroups")).unsortable(),
     F::new("volume", 32, |node, context| children(node, context, "volume")).unsortable(),
     F::new("states", 14, |node, context| children(node, context, "states")).unsortable(),
 ];
 
-/// Clients tell work that was ended on purpose from work that failed by Ironic's word for it.
-fn last_error(node: &Node) -> Shown<'_> {
+/// Clients distinguish an abort from a failure by Ironic's wording.
+fn last_error(node: &Node) -> FieldValue<'_> {
     let error =
         node.last_error.as_ref().map(|it| it.replace("was ended by `abort`", "was aborted"));
     let errors = error
@@ -138,32 +137,32 @@ fn last_error(node: &Node) -> Shown<'_> {
         .chain(node.machine.lookup_conflict.clone());
     errors
         .reduce(|one, other| format!("{one}; {other}"))
-        .map_or(Shown::Nothing, |it| Shown::Made(redact::text(&it).into()))
+        .map_or(FieldValue::Nothing, |it| FieldValue::Made(redact::text(&it).into()))
 }
 
-/// In Ironic there is one only with maintenance: clients end that, and wait until the fault is gone.
+/// In Ironic a fault exists only during maintenance: clients end that, and wait for the fault to
+/// clear.
 pub(super) fn fault(node: &Node) -> Option<&'static str> {
     node.maintenance.as_ref()?.fault.map(Fault::as_str)
 }
 
-/// Why, where that was said.
-fn reason(reason: Option<&str>) -> Shown<'_> {
+fn reason(reason: Option<&str>) -> FieldValue<'_> {
     text(reason.unwrap_or_default())
 }
 
 /// A node's traits, as a list.
-pub(super) fn traits(node: &Node) -> Shown<'_> {
+pub(super) fn traits(node: &Node) -> FieldValue<'_> {
     texts(&node.spec.traits)
 }
 
-fn interface<'a>(node: &'a Node, field: &str) -> Shown<'a> {
-    Shown::Text(node.spec.interface(kind(field)))
+fn interface<'a>(node: &'a Node, field: &str) -> FieldValue<'a> {
+    FieldValue::Text(node.spec.interface(kind(field)))
 }
 
-/// A state's name: older versions of the API know some by others.
-pub(super) fn provision_state(state: ProvisionState, version: u16) -> Shown<'static> {
+/// A state's name, which may differ in older microversions.
+pub(super) fn provision_state(state: ProvisionState, version: u16) -> FieldValue<'static> {
     match state {
-        ProvisionState::Available if version < 2 => Shown::Nothing,
+        ProvisionState::Available if version < 2 => FieldValue::Nothing,
         ProvisionState::InspectWait if version < 39 => ProvisionState::Inspecting.as_str().into(),
         state => state.as_str().into(),
     }
@@ -185,7 +184,7 @@ fn target_power_state(node: &Node) -> Option<&'static str> {
     })
 }
 
-/// What the client said, its config drive hidden.
+/// `instance_info` with its secrets and config drive masked.
 fn instance_info(node: &Node) -> JsonMap {
     let mut info = mask::masked(&node.spec.instance_info);
     if let Some(drive) = info.get_mut("configdrive") {
@@ -194,8 +193,8 @@ fn instance_info(node: &Node) -> JsonMap {
     info
 }
 
-/// What was found out about the deployment: never mixed with what was asked for.
-fn found_out(node: &Node) -> Value {
+/// The deployment's resolved values, kept separate from the requested ones.
+fn resolved_info(node: &Node) -> Value {
     let Some(deployment) = &node.deployment else { return json!({}) };
     let mut found = serde_json::Map::new();
     if deployment.spec.image.is_some() {
@@ -236,8 +235,8 @@ fn inspected(node: &Node) -> (Option<Timestamp>, Option<Timestamp>) {
     (began, ended)
 }
 
-fn children<'a>(node: &Node, context: &Context<'a>, name: &str) -> Shown<'a> {
+fn children<'a>(node: &Node, context: &Context<'a>, name: &str) -> FieldValue<'a> {
     let mut id = Uuid::encode_buffer();
     let path = ["nodes", node.id.as_uuid().hyphenated().encode_lower(&mut id), name].join("/");
-    Shown::Links(Links { asked: context.asked, path })
+    FieldValue::Links(Links { asked: context.asked, path })
 }

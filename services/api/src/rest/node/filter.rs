@@ -1,4 +1,4 @@
-//! Which nodes a list is to hold: a table of Ironic's parameters.
+//! Ironic's filter parameters for node lists.
 
 use bessemer_domain::model::node::{Node, ProvisionState};
 
@@ -10,14 +10,14 @@ use crate::rest::fault::Fault;
 use crate::rest::query::{Query, flag};
 use crate::rest::resource::Context;
 
-/// Whether a node is wanted.
+/// A predicate on nodes.
 type Test = Box<dyn Fn(&Node, &Context<'_>) -> bool + Send>;
 
-/// Makes a test of the parameter's name and value.
-type Make = fn(&str, String) -> Result<Test, Fault>;
+/// Builds a predicate from a parameter's name and value.
+type MakeTest = fn(&str, String) -> Result<Test, Fault>;
 
-/// Name, the version of the API that it came with, and the test that it makes.
-const PARAMETERS: &[(&str, u16, Make)] = &[
+/// Each parameter's name, first microversion and predicate.
+const PARAMETERS: &[(&str, u16, MakeTest)] = &[
     ("associated", 1, |name, text| {
         let wanted = flag(name, &text)?;
         Ok(Box::new(move |node, _| node.allocation.is_some() == wanted))
@@ -84,10 +84,10 @@ const PARAMETERS: &[(&str, u16, Make)] = &[
     }),
 ];
 
-/// Whether nodes that are parts of others are wanted, too.
+/// The parameter that includes child nodes.
 const CHILDREN: &str = "include_children";
 
-/// All tests that a query asks for.
+/// All predicates of a query.
 pub(super) struct Filter(Vec<Test>);
 
 impl Filter {
@@ -101,7 +101,7 @@ impl Filter {
             tests.push(make(name, text)?);
             has_parent |= *name == "parent_node";
         }
-        // Parts of other nodes are in a list only where they are asked for.
+        // Child nodes are listed only on request.
         let with_children = match query.take(CHILDREN) {
             Some(_) if version < CHILDREN_SINCE => {
                 return Err(Fault::since(&format!("parameter `{CHILDREN}`"), CHILDREN_SINCE));

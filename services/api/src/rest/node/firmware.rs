@@ -1,4 +1,5 @@
-//! `…/bios`, `…/firmware` and `…/states/secure_boot`: what the BMC told last of the machine's firmware, and how it starts.
+//! `…/bios`, `…/firmware` and `…/states/secure_boot`: the firmware and boot settings that the BMC
+//! last reported.
 
 use crate::rest::query::Query;
 use axum::extract::{Path, Query as Pairs};
@@ -14,12 +15,12 @@ use super::reference;
 use crate::operations::api::Freshness;
 use crate::rest::Shared;
 use crate::rest::answer;
-use crate::rest::asked::Asked;
+use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
-use crate::rest::shown::{Links, Shown};
+use crate::rest::shown::{FieldValue, Links};
 
-/// Versions of the API with which these came.
+/// The microversions that introduced these features.
 const BIOS_SINCE: u16 = 40;
 const FIRMWARE_SINCE: u16 = 86;
 const SECURE_BOOT_SINCE: u16 = 76;
@@ -38,24 +39,24 @@ const REGISTRY_KEYS: [&str; 9] = [
     "unique",
 ];
 
-/// What was told, and when; nothing where nothing ever was, as in Ironic.
-async fn told(rest: &Shared, node: &str) -> Result<(Firmware, Shown<'static>), Fault> {
+/// The last firmware report and its time. Empty if there is none, as in Ironic.
+async fn told(rest: &Shared, node: &str) -> Result<(Firmware, FieldValue<'static>), Fault> {
     let state = rest.api.state(Freshness::Latest).await?;
     let told = rest.api.firmware_of(reference(node)?.find(&state)?)?;
-    Ok(told.map(|told| (told.firmware, Shown::At(told.at))).unwrap_or_default())
+    Ok(told.map(|told| (told.firmware, FieldValue::At(told.at))).unwrap_or_default())
 }
 
 /// Each setting of the BIOS as a resource.
 async fn settings(
     rest: &Shared,
-    asked: &Asked,
+    asked: &RequestContext,
     node: &str,
     detail: bool,
 ) -> Result<Map<String, Value>, Fault> {
     asked.version.has("BIOS settings", BIOS_SINCE)?;
     let (firmware, at) = told(rest, node).await?;
     let shown = |(name, value): (String, Value)| {
-        // Ironic keeps all of them as texts.
+        // Ironic stores all values as strings.
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let links = Links { asked, path: format!("nodes/{node}/bios/{name}") };
         let mut setting = json!({
@@ -77,7 +78,7 @@ async fn settings(
 /// `GET /v1/nodes/{node}/bios`
 pub(in crate::rest) async fn bios(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
@@ -109,7 +110,7 @@ fn select(items: impl Iterator<Item = Value>, fields: Option<&str>) -> Result<Ve
 /// `GET /v1/nodes/{node}/bios/{setting}`
 pub(in crate::rest) async fn bios_setting(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path((node, name)): Path<(String, String)>,
 ) -> Result<Response, Fault> {
     let found = settings(&rest, &asked, &node, true).await?.remove(&name);
@@ -120,7 +121,7 @@ pub(in crate::rest) async fn bios_setting(
 /// `GET /v1/nodes/{node}/firmware`
 pub(in crate::rest) async fn components(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
@@ -142,7 +143,7 @@ pub(in crate::rest) async fn components(
             "initial_version": initial.version,
             "last_version_flashed": flashed.map(|it| &it.0),
             "created_at": at,
-            "updated_at": Shown::from(flashed.map(|it| it.1)),
+            "updated_at": FieldValue::from(flashed.map(|it| it.1)),
         })
     };
     let fields = Query::new(pairs).take("fields");
@@ -150,11 +151,11 @@ pub(in crate::rest) async fn components(
     Ok(answer::ok(&json!({ "firmware": components })))
 }
 
-/// `PUT /v1/nodes/{node}/states/secure_boot`: a step of cleaning or, on a deployed machine, of a service. Where neither can
-/// run, the setting is changed without a reboot.
+/// `PUT /v1/nodes/{node}/states/secure_boot`: a step of cleaning or, on a deployed machine, of a
+/// service. Where neither can run, the setting is changed without a reboot.
 pub(in crate::rest) async fn secure_boot(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
@@ -206,7 +207,7 @@ pub(in crate::rest) async fn secure_boot(
 /// `PUT /v1/nodes/{node}/management/inject_nmi`
 pub(in crate::rest) async fn inject_nmi(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {

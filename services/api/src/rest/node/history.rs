@@ -1,4 +1,4 @@
-//! `…/history`: what has happened to a node, from the ledger's events of it.
+//! `…/history`: a node's history, derived from its events.
 
 use axum::extract::{Path, Query as Pairs};
 use axum::response::Response;
@@ -17,13 +17,13 @@ use crate::operations::ledger_error;
 use crate::operations::project::{ProjectEvents, check_owner};
 use crate::rest::Shared;
 use crate::rest::answer;
-use crate::rest::asked::Asked;
+use crate::rest::asked::RequestContext;
 use crate::rest::fault::Fault;
 use crate::rest::listing::LIMIT_MAX;
 use crate::rest::query::Query;
-use crate::rest::shown::Shown;
+use crate::rest::shown::FieldValue;
 
-/// The version of the API that has histories, and that which tells states.
+/// The microversions that introduced history, and states in its entries.
 const SINCE: u16 = 78;
 const STATES_SINCE: u16 = 115;
 
@@ -33,7 +33,7 @@ const BATCH: usize = 1000;
 /// Longest text of an event in a list, as in Ironic.
 const CHARACTERS_MAX: usize = 255;
 
-/// Kinds of events that are worth an entry, with Ironic's severities.
+/// The event types that produce an entry, with Ironic's severities.
 const KINDS: &[(&str, &str)] = &[
     ("node.provision_state_changed", "INFO"),
     ("node.warning_changed", "WARNING"),
@@ -46,7 +46,7 @@ const KINDS: &[(&str, &str)] = &[
 /// `GET /v1/nodes/{node}/history`
 pub(in crate::rest) async fn list(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
@@ -95,7 +95,7 @@ pub(in crate::rest) async fn list(
 /// `GET /v1/nodes/{node}/history/{entry}`
 pub(in crate::rest) async fn show(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path((node, entry)): Path<(String, String)>,
 ) -> Result<Response, Fault> {
     let (node, events) = known(&rest, &asked, &node).await?;
@@ -105,7 +105,11 @@ pub(in crate::rest) async fn show(
     Ok(answer::ok(&found.ok_or_else(missing)?.show(&asked, true)))
 }
 
-async fn known(rest: &Shared, asked: &Asked, node: &str) -> Result<(NodeId, ProjectEvents), Fault> {
+async fn known(
+    rest: &Shared,
+    asked: &RequestContext,
+    node: &str,
+) -> Result<(NodeId, ProjectEvents), Fault> {
     if asked.version.0 < SINCE {
         return Err(Fault::not_found(format!("histories need version 1.{SINCE} of the API")));
     }
@@ -116,7 +120,6 @@ async fn known(rest: &Shared, asked: &Asked, node: &str) -> Result<(NodeId, Proj
     Ok((node.id, ProjectEvents::try_new(asked.project(), &rest.api.ledger, &state, None)?))
 }
 
-/// Something that has happened.
 struct Entry {
     node: NodeId,
     sequence: u64,
@@ -150,15 +153,15 @@ fn entries(ledger: &Ledger, node: NodeId, mut events: ProjectEvents) -> Result<V
 }
 
 impl Entry {
-    /// Made of the node's id and the event's place in its history.
+    /// Derived from the node's id and the event's sequence number.
     fn id(&self) -> Uuid {
-        /// The bits by which a UUID tells its variant.
+        /// The UUID's variant bits.
         const VARIANT: u64 = 0b10 << 62;
         let (node, _) = self.node.as_uuid().as_u64_pair();
         Uuid::from_u64_pair(node, VARIANT | self.sequence)
     }
 
-    fn show(&self, asked: &Asked, detail: bool) -> Value {
+    fn show(&self, asked: &RequestContext, detail: bool) -> Value {
         let data = &self.record["event"]["data"];
         let mut event = words::describe(&self.kind, data);
         if !detail && event.chars().count() > CHARACTERS_MAX {
@@ -168,7 +171,7 @@ impl Entry {
         let path = format!("nodes/{}/history/{}", self.node, self.id());
         let mut entry = json!({
             "uuid": self.id(),
-            "created_at": Shown::At(Timestamp::from_micros(created_at)),
+            "created_at": FieldValue::At(Timestamp::from_micros(created_at)),
             "severity": self.severity,
             "event": event,
             "links": [{ "href": asked.link(&path), "rel": "self" }],

@@ -1,4 +1,5 @@
-//! `instance_uuid`: whose a node is. Clients that choose their nodes themselves set it: it is the id of an allocation that they make so.
+//! `instance_uuid`, which clients that choose their own nodes set. Setting it creates an allocation
+//! with that id.
 
 use axum::http::StatusCode;
 use bessemer_domain::model::ids::{AllocationId, NodeId};
@@ -10,24 +11,24 @@ use uuid::Uuid;
 
 use crate::operations::reference::new_id;
 use crate::rest::Shared;
-use crate::rest::asked::Asked;
+use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::value::text;
 
 const FIELD: &str = "instance_uuid";
 
-/// What a new `instance_uuid` asks for.
+/// A change of `instance_uuid`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Association {
-    /// The node is given to this instance.
+    /// Allocates the node to this instance.
     Begin(Uuid),
-    /// It is taken back from this one.
+    /// Releases the node from this instance.
     End(String),
 }
 
 impl Association {
-    /// From what the field was and what it is to be.
+    /// Derives the change from the field's old and new values.
     pub(super) fn between(old: &Value, new: &Value) -> Result<Option<Self>, Fault> {
         let (held, wanted) = (text(FIELD, old)?, text(FIELD, new)?);
         match (held.is_empty(), wanted.is_empty()) {
@@ -50,7 +51,7 @@ impl Association {
     pub(super) fn check_unused(
         &self,
         state: &State,
-        asked: &Asked,
+        asked: &RequestContext,
         body: &Body,
     ) -> Result<(), Fault> {
         let Self::Begin(id) = self else { return Ok(()) };
@@ -66,11 +67,11 @@ impl Association {
         ))
     }
 
-    /// Refuses what [`Self::apply`] would be refused now, so that nothing else of the request is done either.
-    pub(super) fn rehearse(
+    /// Fails if [`Self::apply`] would be rejected now, so that no part of the request takes effect.
+    pub(super) fn precheck(
         &self,
         state: &State,
-        asked: &Asked,
+        asked: &RequestContext,
         body: &Body,
         node: NodeId,
     ) -> Result<(), Fault> {
@@ -88,11 +89,11 @@ impl Association {
         Ok(state.check(&command).map_err(Failure::from)?)
     }
 
-    /// Does what the request with this body asks for.
+    /// Creates or deletes the allocation.
     pub(super) async fn apply(
         self,
         rest: &Shared,
-        asked: &Asked,
+        asked: &RequestContext,
         body: &Body,
         node: NodeId,
     ) -> Result<(), Fault> {

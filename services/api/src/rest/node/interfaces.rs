@@ -2,7 +2,7 @@
 
 use bessemer_domain::model::node::HardwareType;
 
-/// Kinds of interfaces beside `deploy` and `boot`, the field each is in, and the version of the API that it came with.
+/// The field and first microversion of each interface except `deploy` and `boot`.
 pub(in crate::rest) const KINDS: &[(&str, u16)] = &[
     ("bios_interface", 40),
     ("console_interface", 31),
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_go_both_ways() {
+    fn hardware_type_names_round_trip() {
         for name in ["fake", "redfish", "ipmi", "idrac"] {
             assert_eq!(driver(hardware_type(name)), name);
         }

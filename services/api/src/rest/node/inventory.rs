@@ -1,4 +1,4 @@
-//! `…/inventory`: what an agent found the machine to be made of, as ironic-python-agent words it.
+//! `…/inventory`: the hardware inventory, in ironic-python-agent's format.
 
 use axum::extract::Path;
 use axum::response::Response;
@@ -13,7 +13,7 @@ use crate::operations::api::Freshness;
 use crate::operations::project::check_owner;
 use crate::rest::Shared;
 use crate::rest::answer;
-use crate::rest::asked::Asked;
+use crate::rest::asked::RequestContext;
 use crate::rest::body::BYTES_MAX;
 use crate::rest::fault::Fault;
 use crate::rest::value::whole;
@@ -24,7 +24,7 @@ const SINCE: u16 = 81;
 /// `GET /v1/nodes/{node}/inventory`
 pub(in crate::rest) async fn show(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
     asked.version.has("inventories", SINCE)?;
@@ -83,13 +83,14 @@ fn parsed_lldp(inventory: &Inventory) -> Map<String, Value> {
     details.interfaces.into_iter().filter_map(link).collect()
 }
 
-/// Whether an interface has one of the drivers for the USB interfaces of BMCs, whose addresses are not unique.
+/// Whether an interface has one of the drivers for the USB interfaces of BMCs, whose addresses are
+/// not unique.
 fn is_usb(interface: &Value) -> bool {
     let drivers = ["cdc_eem", "cdc_ether", "cdc_ncm", "cdc_subset", "rndis_host"];
     interface["driver"].as_str().is_some_and(|driver| drivers.contains(&driver))
 }
 
-/// What an agent has sent. What it has not found out is left empty.
+/// Parses an agent's inventory. Missing values are left empty.
 pub(in crate::rest) fn read(sent: &Value) -> Result<v1::Inventory, Fault> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let items =
@@ -120,7 +121,7 @@ pub(in crate::rest) fn read(sent: &Value) -> Result<v1::Inventory, Fault> {
         }
     };
     let (cpu, memory, system) = (&sent["cpu"], &sent["memory"], &sent["system_vendor"]);
-    // What is installed; `total` is what the kernel has left of it.
+    // The installed memory; `total` excludes what the kernel reserves.
     let installed =
         whole(&memory["physical_mb"]).filter(|it| *it > 0).map(|it| u64::from(it) << 20);
     let inventory = v1::Inventory {
@@ -159,7 +160,7 @@ pub(in crate::rest) fn read(sent: &Value) -> Result<v1::Inventory, Fault> {
         })
         .filter(|details| *details != v1::InventoryDetails::default()),
     };
-    // It becomes a part of the ledger.
+    // The inventory is stored in the ledger.
     if inventory.encoded_len() > BYTES_MAX {
         return Err(Fault::too_large(BYTES_MAX));
     }
@@ -173,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_read_is_shown_again() {
+    fn inventory_round_trips() {
         let sent = json!({
             "cpu": {"flags": ["vmx"], "frequency": "2600", "architecture": "x86_64", "model_name": "EPYC", "count": 64},
             "memory": {"total": 8_u64 << 30, "physical_mb": 8192},

@@ -1,4 +1,5 @@
-//! `…/management/indicators`, `…/vmedia` and `…/states/boot_mode`: a machine's indicator, virtual CD drive and boot mode.
+//! `…/management/indicators`, `…/vmedia` and `…/states/boot_mode`: a machine's indicator, virtual
+//! CD drive and boot mode.
 
 use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
@@ -12,7 +13,7 @@ use super::reference;
 use crate::operations::api::Freshness;
 
 use crate::operations::project::view;
-use crate::rest::asked::Asked;
+use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::query::Query;
@@ -20,18 +21,22 @@ use crate::rest::shown::Links;
 use crate::rest::value::{Fields, texts};
 use crate::rest::{Shared, answer};
 
-/// The one indicator that a machine has here, as Ironic writes their names: with the component that it is on.
+/// The only supported indicator, in Ironic's `name@component` form.
 const INDICATOR: &str = "led@system";
 
-/// Versions of the API with which these came.
+/// The microversions that introduced these features.
 const BOOT_MODE_SINCE: u16 = 76;
 pub(in crate::rest) const MEDIA_SINCE: u16 = 89;
 const MEDIA_SHOWN_SINCE: u16 = 93;
 
-/// Ironic's kinds of virtual media. Only the first is had.
+/// Ironic's virtual media types. Only the first is supported.
 const DEVICE_TYPES: [&str; 3] = ["cdrom", "disk", "floppy"];
 
-async fn management(rest: &Shared, asked: &Asked, node: &str) -> Result<Management, Fault> {
+async fn management(
+    rest: &Shared,
+    asked: &RequestContext,
+    node: &str,
+) -> Result<Management, Fault> {
     let node = reference(node)?;
     let look = |state: &State| {
         node.find(state).map(|found| view(asked.project(), state, found).management.clone())
@@ -42,7 +47,7 @@ async fn management(rest: &Shared, asked: &Asked, node: &str) -> Result<Manageme
 /// `GET /v1/nodes/{node}/management/indicators`
 pub(in crate::rest) async fn indicators(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
     management(&rest, &asked, &node).await?;
@@ -55,10 +60,11 @@ pub(in crate::rest) async fn indicators(
     Ok(answer::ok(&json!({ "indicators": [indicator] })))
 }
 
-/// `GET /v1/nodes/{node}/management/indicators/{indicator}`: as it was set last. Clients take it for done once they have asked.
+/// `GET /v1/nodes/{node}/management/indicators/{indicator}`: the last requested state, because
+/// clients assume that setting it is synchronous.
 pub(in crate::rest) async fn indicator(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path((node, indicator)): Path<(String, String)>,
 ) -> Result<Response, Fault> {
     check_indicator(&indicator)?;
@@ -76,7 +82,7 @@ pub(in crate::rest) async fn indicator(
 /// `PUT /v1/nodes/{node}/management/indicators/{indicator}`
 pub(in crate::rest) async fn set_indicator(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path((node, indicator)): Path<(String, String)>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
@@ -101,7 +107,7 @@ fn check_indicator(name: &str) -> Result<(), Fault> {
 /// `PUT /v1/nodes/{node}/states/boot_mode`
 pub(in crate::rest) async fn boot_mode(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
@@ -119,7 +125,7 @@ pub(in crate::rest) async fn boot_mode(
 /// `GET /v1/nodes/{node}/vmedia`
 pub(in crate::rest) async fn media(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
     asked.version.has("lists of virtual media", MEDIA_SHOWN_SINCE)?;
@@ -133,13 +139,13 @@ pub(in crate::rest) async fn media(
 /// `POST /v1/nodes/{node}/vmedia`
 pub(in crate::rest) async fn attach(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
     asked.version.has("virtual media", MEDIA_SINCE)?;
     let fields = Fields(body.object()?);
-    // Wherever Ironic would put the image first, the BMC fetches it from where it is.
+    // `image_download_source` is ignored: the BMC always fetches the original URL.
     fields.only(&["device_type", "image_url", "image_download_source"])?;
     let (device_type, image_url) = (fields.text("device_type")?, fields.text("image_url")?);
     if !device_type.eq_ignore_ascii_case(DEVICE_TYPES[0]) {
@@ -151,10 +157,11 @@ pub(in crate::rest) async fn attach(
     set_media(&rest, &asked, &node, &body, image_url).await
 }
 
-/// `DELETE /v1/nodes/{node}/vmedia`. Clients name the kinds after the question mark or in the body, as a list or with commas.
+/// `DELETE /v1/nodes/{node}/vmedia`. Device types may be in the query or the body, as a list or
+/// separated by commas.
 pub(in crate::rest) async fn detach(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
     body: Body,
@@ -183,7 +190,7 @@ pub(in crate::rest) async fn detach(
 
 async fn set_media(
     rest: &Shared,
-    asked: &Asked,
+    asked: &RequestContext,
     node: &str,
     body: &Body,
     image_url: String,

@@ -1,4 +1,4 @@
-//! Nodes: enrolled, listed, shown, changed and forgotten as Ironic's clients do it.
+//! `/v1/nodes`: create, list, show, update and delete.
 
 pub(super) mod boot_device;
 mod config_drive;
@@ -43,7 +43,7 @@ use self::filter::Filter;
 use self::settings::{Draft, setting};
 use super::Shared;
 use super::answer;
-use super::asked::Asked;
+use super::asked::RequestContext;
 use super::body::Body;
 use super::fault::Fault;
 use super::patch::Patch;
@@ -54,7 +54,7 @@ use crate::operations::project::is_seen;
 use crate::operations::project::view;
 use crate::operations::reference::NodeReference;
 
-/// The version of the API in which nodes are parts of others.
+/// The microversion that introduced child nodes.
 const CHILDREN_SINCE: u16 = 83;
 
 /// Below this version, a new node is `available`.
@@ -70,7 +70,7 @@ pub(super) fn reference(text: &str) -> Result<NodeReference, Fault> {
 /// Sets the fields at `paths` of the node to what they are in `spec`, for a request with this body.
 async fn set_field(
     rest: &Shared,
-    asked: &Asked,
+    asked: &RequestContext,
     node: &str,
     body: &Body,
     paths: &[&str],
@@ -93,7 +93,7 @@ async fn set_field(
 /// `GET /v1/nodes`
 pub(super) async fn list(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
     page(&rest, &asked, "nodes", pairs, None).await
@@ -102,7 +102,7 @@ pub(super) async fn list(
 /// `GET /v1/nodes/detail`
 pub(super) async fn detail(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
     page(&rest, &asked, "nodes/detail", pairs, None).await
@@ -111,7 +111,7 @@ pub(super) async fn detail(
 /// `GET /v1/chassis/{chassis}/nodes`
 pub(super) async fn of_chassis(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(chassis): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
@@ -121,7 +121,7 @@ pub(super) async fn of_chassis(
 
 async fn page(
     rest: &Shared,
-    asked: &Asked,
+    asked: &RequestContext,
     path: &str,
     pairs: Vec<(String, String)>,
     within: Option<(String, String)>,
@@ -146,7 +146,7 @@ async fn page(
 /// `GET /v1/nodes/{node}`
 pub(super) async fn show(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
@@ -164,7 +164,7 @@ pub(super) async fn show(
 /// `GET /v1/nodes/{node}/children`
 pub(super) async fn children(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
     asked.version.has("children", CHILDREN_SINCE)?;
@@ -176,7 +176,8 @@ pub(super) async fn children(
     Ok(answer::ok(&json!({ "children": children, "links": { "href": href, "rel": "children" } })))
 }
 
-/// Drops the interfaces that clients such as Metal3 name needlessly, and that a member below feature level 5 cannot store.
+/// Drops the interfaces that clients such as Metal3 name needlessly, and that a member below
+/// feature level 5 cannot store.
 fn drop_defaults(spec: &mut v1::NodeSpec, driver: &str) {
     spec.interfaces
         .retain(|kind, name| kind != "raid" && implementations(driver, kind).next() != Some(name));
@@ -185,7 +186,7 @@ fn drop_defaults(spec: &mut v1::NodeSpec, driver: &str) {
 /// `POST /v1/nodes`
 pub(super) async fn create(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Fault> {
@@ -243,7 +244,7 @@ pub(super) async fn create(
 /// `PATCH /v1/nodes/{node}`
 pub(super) async fn update(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
     body: Body,
@@ -260,7 +261,7 @@ pub(super) async fn update(
             Some(_) | None => node.find(state)?,
         };
         let before = patch::patchable(node, &Context { state, asked: &asked });
-        // What a first attempt did of the patch has moved the node on.
+        // A partly applied first attempt has changed the node's version.
         let is_new = |part: &&str| matches!(asked.first_outcome(state, &body.0, part), Ok(None));
         let is_new = first.is_none() && patch::APART.iter().all(is_new);
         let expected = if is_new { asked.expected_version() } else { 0 };
@@ -286,7 +287,7 @@ pub(super) async fn update(
             "the node's `fake` interfaces do not fit another driver; add reset_interfaces=true",
         ));
     }
-    rest.api.ledger.look(|state| change.rehearse(state, &asked, &body, id, expected))?;
+    rest.api.ledger.look(|state| change.precheck(state, &asked, &body, id, expected))?;
     let is_freed = change.is_freed();
     if !change.mask.paths.is_empty() {
         let message = v1::UpdateNodeRequest {
@@ -323,7 +324,7 @@ pub(super) async fn update(
 /// `DELETE /v1/nodes/{node}`
 pub(super) async fn delete(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
 ) -> Result<StatusCode, Fault> {
     let message = v1::DeleteNodeRequest {
@@ -343,7 +344,7 @@ pub(super) async fn delete(
 /// `PUT /v1/nodes/{node}/maintenance`
 pub(super) async fn set_maintenance(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
@@ -358,7 +359,7 @@ pub(super) async fn set_maintenance(
 /// `DELETE /v1/nodes/{node}/maintenance`
 pub(super) async fn clear_maintenance(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
@@ -367,7 +368,7 @@ pub(super) async fn clear_maintenance(
 
 async fn maintain(
     rest: &Shared,
-    asked: &Asked,
+    asked: &RequestContext,
     node: &str,
     body: &Body,
     reason: Option<String>,
@@ -386,7 +387,7 @@ async fn maintain(
 /// The node after a command that this member has applied.
 fn committed(
     rest: &Shared,
-    asked: &Asked,
+    asked: &RequestContext,
     id: &str,
     status: StatusCode,
 ) -> Result<Response, Fault> {

@@ -1,5 +1,6 @@
-//! Patches of nodes: applied to the node as the client sees it, then sent on as changes of single fields and keys, so that
-//! clients that change different keys do not undo one another.
+//! Node patches. A patch is applied to the client's view of the node, and submitted as changes of
+//! single fields and keys, so that concurrent patches of different keys do not overwrite each
+//! other.
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{JsonMap, Node};
@@ -16,7 +17,7 @@ use super::interfaces::{KINDS, kind};
 use super::settings::{self, Draft, Setting, setting};
 use crate::operations::project::check_change;
 use crate::operations::project::{check_owner, view};
-use crate::rest::asked::Asked;
+use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::patch::{OPERATIONS_MAX, Patch};
@@ -25,16 +26,16 @@ use crate::rest::version::Microversion;
 
 const NAME_CHARACTERS_MAX: usize = 255;
 
-/// What a patch asks for.
+/// The changes that a patch makes.
 #[derive(Debug, Default)]
 pub(super) struct Change {
     pub(super) name: String,
     pub(super) spec: v1::NodeSpec,
-    /// Empty when the node is as it is to be.
+    /// Empty if no field changes.
     pub(super) mask: FieldMask,
-    /// Whether the node is to be in maintenance, if the patch says.
+    /// The new maintenance flag, if the patch sets it.
     pub(super) maintenance: Option<bool>,
-    /// Whose it is to be, if the patch says.
+    /// The change of `instance_uuid`, if any.
     pub(super) association: Option<Association>,
 }
 
@@ -62,17 +63,18 @@ impl Change {
         );
     }
 
-    /// Whether maintenance is what lets the node be taken from its instance: it has to come first, then.
+    /// Whether the patch both sets maintenance and releases the instance. Maintenance must then
+    /// come first, because it permits the release.
     pub(super) fn is_freed(&self) -> bool {
         self.maintenance == Some(true) && matches!(self.association, Some(Association::End(_)))
     }
 
-    /// Refuses what would be refused after the first command, so that all of a patch is done or nothing. `expected` is the version
-    /// that the node must still have; 0 for any.
-    pub(super) fn rehearse(
+    /// Validates the later commands in advance, so that a patch applies fully or not at all.
+    /// `expected` is the node's expected version; 0 for any.
+    pub(super) fn precheck(
         &self,
         state: &State,
-        asked: &Asked,
+        asked: &RequestContext,
         body: &Body,
         id: NodeId,
         expected: u64,
@@ -86,17 +88,17 @@ impl Change {
         if let Some(node) = state.node(id) {
             check_owner(asked.project(), "set the instance_uuid of", node)?;
         }
-        // Nobody compares versions when an allocation is made or ended.
+        // Allocation commands do not check the node's version.
         if let Some(node) = state.node(id).filter(|node| ![0, node.version].contains(&expected)) {
             let (node, current) = (node.label(), node.version);
             let conflict = Rejection::VersionConflict { node, expected, current };
             return Err(Failure::from(conflict).into());
         }
-        if self.is_freed() { Ok(()) } else { association.rehearse(state, asked, body, id) }
+        if self.is_freed() { Ok(()) } else { association.precheck(state, asked, body, id) }
     }
 }
 
-/// What patches can change of a node, as clients see it: in any version of the API, with its secrets masked.
+/// The node's patchable fields of all microversions, with secrets masked.
 pub(super) fn patchable(node: &Node, context: &Context<'_>) -> Map<String, Value> {
     let node = &*view(context.asked.project(), context.state, node);
     let is_patchable =
@@ -105,7 +107,7 @@ pub(super) fn patchable(node: &Node, context: &Context<'_>) -> Map<String, Value
     fields.map(|it| (it.name.to_owned(), (it.show)(node, context).into_value())).collect()
 }
 
-/// Applies `patch` to what of the node is [`patchable`].
+/// Applies `patch` to the node's [`patchable`] fields.
 pub(super) fn apply(
     before: Map<String, Value>,
     patch: &Patch,
@@ -207,7 +209,7 @@ fn difference(
     Ok(Change { name: draft.name, spec: draft.spec, ..change })
 }
 
-/// The paths of the keys that differ; that of the whole where a key cannot stand in a path.
+/// The paths of the keys that differ, or of the whole field if a key is not valid in a path.
 fn keys(field: &str, old: &JsonMap, new: &JsonMap) -> Vec<String> {
     let all = old.keys().chain(new.keys().filter(|key| !old.contains_key(*key)));
     let changed: Vec<_> = all.filter(|key| old.get(*key) != new.get(*key)).collect();
@@ -232,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_differs_is_changed() {
+    fn patch_changes_only_differing_fields() {
         let cases = [
             (json!([]), &[] as &[&str]),
             (json!([{"op": "add", "path": "/extra/c", "value": 1}]), &["spec.extra.c"]),
@@ -241,7 +243,7 @@ mod tests {
             (json!([{"op": "remove", "path": "/extra"}]), &["spec.extra"]),
             (json!([{"op": "replace", "path": "/name", "value": "n2"}]), &["name"]),
             (json!([{"op": "remove", "path": "/resource_class"}]), &["spec.resource_class"]),
-            // What came masked and goes back masked stays as it is.
+            // A masked value that is sent back keeps the stored secret.
             (
                 json!([{"op": "replace", "path": "/driver_info",
                     "value": {"fake_password": "******", "address": "b"}}]),
@@ -264,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_done_is_refused() {
+    fn rejects_invalid_patches() {
         let cases = [
             json!({}),
             json!("x"),

@@ -1,4 +1,4 @@
-//! `…/states/raid`: the RAID that cleaning makes, and the one that there is.
+//! `…/states/raid`: the target and the current RAID configuration.
 
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::set_field;
 use crate::rest::Shared;
-use crate::rest::asked::Asked;
+use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 
@@ -21,7 +21,7 @@ const LEVELS: [&str; 9] = ["JBOD", "0", "1", "2", "5", "6", "1+0", "5+0", "6+0"]
 /// `PUT /v1/nodes/{node}/states/raid`
 pub(in crate::rest) async fn replace(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
@@ -33,7 +33,8 @@ pub(in crate::rest) async fn replace(
         check_form(&config)?;
         normalize(&mut config);
     }
-    // A layout that cannot be built fails the cleaning, where Metal3 shows the reason; it would retry a 400 for ever.
+    // A layout that cannot be built fails the cleaning, where Metal3 shows the reason; it would
+    // retry a 400 for ever.
     let is_canonical = RaidConfig::read(config.clone())
         .is_ok_and(|read| read.map(|it| it.to_json()).unwrap_or_default() == config);
     let config = if is_canonical {
@@ -92,7 +93,7 @@ pub(super) fn target(node: &Node) -> Value {
     node.spec.target_raid_config.as_ref().map(RaidConfig::to_json).unwrap_or_default().into()
 }
 
-/// The arrays that the node's disks form, in the form in which they are asked for.
+/// The node's current arrays, in the format of `target_raid_config`.
 pub(super) fn formed(node: &Node) -> Value {
     if node.raid.is_empty() && node.machine.volumes.is_empty() {
         return json!({});

@@ -1,4 +1,4 @@
-//! What clients set of a node, one line for each field, and how that becomes the core's words.
+//! The writable fields of a node, and their mapping to the spec.
 
 use bessemer_domain::model::node::BOOT_ALIASES;
 use bessemer_proto::v1;
@@ -23,10 +23,10 @@ pub(super) enum Setting {
     Driver,
     Text(fn(&mut Spec) -> &mut String),
     Flag(fn(&mut Spec) -> &mut Option<bool>),
-    /// Off when nothing is said.
+    /// False if absent.
     Switch(fn(&mut Spec) -> &mut bool),
     Object(fn(&mut Spec) -> &mut Option<Struct>),
-    /// An object whose keys mean nothing alone.
+    /// An object that is replaced as a whole.
     Document(fn(&mut Spec) -> &mut Option<Struct>),
     /// One of the kinds in [`KINDS`].
     Interface,
@@ -93,7 +93,6 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// Sets a field.
     pub(super) fn set(
         &mut self,
         field: &str,
@@ -137,7 +136,7 @@ impl Draft {
     }
 }
 
-/// Names that mean something else in the place of a node's.
+/// Rejects names that collide with routes.
 fn refuse_reserved(name: &str) -> Result<(), Fault> {
     const RESERVED: &[&str] = &["detail", "maintenance", "management", "states", "validate"];
     if RESERVED.contains(&name) {
@@ -161,14 +160,14 @@ mod tests {
     }
 
     #[test]
-    fn every_field_that_is_set_is_one_that_is_shown() {
+    fn writable_fields_are_readable() {
         for (name, _) in all() {
             assert!(NODE.fields.iter().any(|field| field.name == name), "{name}");
         }
     }
 
     #[test]
-    fn values_become_the_cores_and_others_are_refused_by_name() {
+    fn converts_values_and_names_invalid_fields() {
         assert_eq!(set("driver", &json!("fake-hardware")).unwrap().spec.driver, "fake");
         assert_eq!(
             set("automated_clean", &json!("False")).unwrap().spec.automated_clean,
@@ -193,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_later_is_not_acceptable_before() {
+    fn rejects_fields_of_later_microversions() {
         assert!(setting("owner", Microversion(50)).is_ok());
         assert_eq!(setting("owner", Microversion(49)).err().unwrap().status().as_u16(), 406);
     }

@@ -1,4 +1,4 @@
-//! `…/states`: where a node stands, its power, and the verbs that move it.
+//! `…/states`: a node's states, and power and provision requests.
 
 use std::collections::BTreeMap;
 
@@ -14,23 +14,23 @@ use super::fields::{NODE, STATES};
 use super::steps::{deploy_steps, requested, steps_of};
 use super::{config_drive, reference};
 use crate::operations::api::{Api, Freshness};
-use crate::operations::instance_info::{self, Brought, Malformed};
+use crate::operations::instance_info::{self, Malformed, ProvisionExtras};
 use crate::operations::project::{check_own_deployment, view};
 use crate::rest::Shared;
 use crate::rest::answer;
-use crate::rest::asked::Asked;
+use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::resource::Context;
 use crate::rest::value::{Fields, flag};
 
-/// Power off by the operating system, and times to wait, came with this version.
+/// The microversion that introduced soft power actions and timeouts.
 const SOFT_POWER_SINCE: u16 = 27;
 
 /// `GET /v1/nodes/{node}/states`
 pub(in crate::rest) async fn show(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
     let node = reference(&node)?;
@@ -45,7 +45,7 @@ pub(in crate::rest) async fn show(
 /// `PUT /v1/nodes/{node}/states/power`
 pub(in crate::rest) async fn power(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     body: Body,
 ) -> Result<Response, Fault> {
@@ -109,7 +109,7 @@ const TARGETS: &[(&str, Verb, u16)] = &[
     ("unrescue", Verb::Unrescue, 38),
 ];
 
-/// Versions with which parts of provision requests came.
+/// The microversions that introduced parts of a provision request.
 const CLEAN_STEPS_SINCE: u16 = 15;
 const REBUILD_CONFIG_DRIVE_SINCE: u16 = 35;
 const CONFIG_DRIVE_DOCUMENTS_SINCE: u16 = 56;
@@ -120,7 +120,7 @@ const RUNBOOK_SINCE: u16 = 92;
 /// `PUT /v1/nodes/{node}/states/provision`
 pub(in crate::rest) async fn provision(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     body: Body,
 ) -> Result<Response, Fault> {
@@ -140,12 +140,12 @@ pub(in crate::rest) async fn provision(
     let service_steps = only("service_steps", &["service"])?;
     let rescue_password = only("rescue_password", &["rescue"])?;
     let runbook = runbook(&only("runbook", &["clean", "service"])?, asked.version.0)?;
-    // The agent is booted only for steps that need it in any case.
+    // Ignored, because the agent is only ever booted for steps that need it.
     flag("disable_ramdisk", &only("disable_ramdisk", &["clean", "service"])?)?;
     Fields(request).only(&[])?;
     let config_drive = config_drive::take(drive, &rest.config_drive_urls, &rest.proxy).await?;
-    let brought = Brought { config_drive, deploy_steps };
-    let ask = Ask {
+    let brought = ProvisionExtras { config_drive, deploy_steps };
+    let ask = ProvisionCall {
         api: &rest.api,
         asked: &asked,
         node: reference(&node)?.to_string(),
@@ -193,7 +193,7 @@ fn verb_of(target: &str, version: u16) -> Result<Verb, Fault> {
     }
 }
 
-/// The config drive and the deploy steps, where they may be.
+/// Takes the config drive and the deploy steps, if the target and microversion allow them.
 fn brought(
     request: &mut Map<String, Value>,
     target: &str,
@@ -223,15 +223,15 @@ fn brought(
     Ok((drive, deploy_steps(&steps)?))
 }
 
-/// A provision request on its way to the core.
-struct Ask<'a> {
+/// The common parts of a provision request.
+struct ProvisionCall<'a> {
     api: &'a Api,
-    asked: &'a Asked,
+    asked: &'a RequestContext,
     node: String,
     command_id: String,
 }
 
-impl Ask<'_> {
+impl ProvisionCall<'_> {
     fn verb(&self) -> v1::NodeVerbRequest {
         v1::NodeVerbRequest {
             command_id: self.command_id.clone(),
@@ -255,7 +255,7 @@ impl Ask<'_> {
         })
     }
 
-    /// Steps of plug-ins come in the order in which they are given, unless they say otherwise.
+    /// Plug-in steps without a priority run in the given order.
     fn cleaning(&self, steps: &Value, runbook: String) -> Result<v1::CleanNodeRequest, Fault> {
         if self.asked.version.0 < CLEAN_STEPS_SINCE {
             return Err(Fault::since("clean_steps", CLEAN_STEPS_SINCE));
@@ -295,7 +295,7 @@ impl Ask<'_> {
 
     fn rescue(&self, password: &Value) -> Result<v1::RescueNodeRequest, Fault> {
         let Value::String(password) = password else {
-            // The value is a secret, whatever it is.
+            // Do not echo the value, which is a secret whatever its type.
             let message = "rescue_password is required for target `rescue`, and is a text";
             return Err(Fault::bad_request(message));
         };
@@ -318,8 +318,8 @@ fn runbook(runbook: &Value, version: u16) -> Result<String, Fault> {
     }
 }
 
-/// 202, and where to look how it goes.
-fn accepted(asked: &Asked, node: &str) -> Response {
+/// 202, with the node's states as `Location`.
+fn accepted(asked: &RequestContext, node: &str) -> Response {
     let location = asked.link(&format!("nodes/{node}/states"));
     (StatusCode::ACCEPTED, [(LOCATION, location)]).into_response()
 }

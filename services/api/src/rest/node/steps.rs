@@ -20,7 +20,7 @@ pub(in crate::rest) fn steps_of<'a>(field: &str, steps: &'a Value) -> Result<&'a
     }
 }
 
-/// One step. Its names and sizes are the core's to judge.
+/// Parses one step. The core validates its names and sizes.
 pub(in crate::rest) fn requested(field: &str, step: &Value) -> Result<v1::RequestedStep, Fault> {
     let wrong = |what: &str| Fault::bad_request(format!("{field} holds {step}, {what}"));
     let known = ["interface", "step", "args", "priority"];

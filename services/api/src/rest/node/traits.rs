@@ -1,4 +1,4 @@
-//! `…/traits`: words for what a node has.
+//! `…/traits`: a node's traits.
 
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -12,7 +12,7 @@ use super::{fields, reference, set_field};
 use crate::operations::api::Freshness;
 use crate::rest::Shared;
 use crate::rest::answer;
-use crate::rest::asked::Asked;
+use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 
@@ -21,7 +21,7 @@ const SINCE: u16 = 37;
 /// `GET /v1/nodes/{node}/traits`
 pub(in crate::rest) async fn list(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
     check(&asked)?;
@@ -32,7 +32,7 @@ pub(in crate::rest) async fn list(
 /// `PUT /v1/nodes/{node}/traits`
 pub(in crate::rest) async fn replace(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
@@ -47,7 +47,7 @@ pub(in crate::rest) async fn replace(
 /// `DELETE /v1/nodes/{node}/traits`
 pub(in crate::rest) async fn clear(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
@@ -58,7 +58,7 @@ pub(in crate::rest) async fn clear(
 /// `PUT /v1/nodes/{node}/traits/{trait}`
 pub(in crate::rest) async fn add(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path((node, word)): Path<(String, String)>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
@@ -70,7 +70,7 @@ pub(in crate::rest) async fn add(
 /// `DELETE /v1/nodes/{node}/traits/{trait}`
 pub(in crate::rest) async fn remove(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path((node, word)): Path<(String, String)>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
@@ -89,7 +89,7 @@ pub(in crate::rest) async fn remove(
 
 async fn set(
     rest: &Shared,
-    asked: &Asked,
+    asked: &RequestContext,
     node: &str,
     body: &Body,
     path: String,
@@ -99,6 +99,6 @@ async fn set(
     set_field(rest, asked, node, body, &[&path], spec).await
 }
 
-fn check(asked: &Asked) -> Result<(), Fault> {
+fn check(asked: &RequestContext) -> Result<(), Fault> {
     if asked.version.0 < SINCE { Err(Fault::since("traits", SINCE)) } else { Ok(()) }
 }

@@ -1,4 +1,4 @@
-//! `…/validate`: what a node lacks, interface by interface, in Ironic's shape.
+//! `…/validate`: each interface's validation result, in Ironic's format.
 
 use axum::extract::Path;
 use axum::response::Response;
@@ -12,13 +12,13 @@ use crate::operations::api::Freshness;
 use crate::operations::instance_info::{deploy_interface, described_deployment};
 use crate::rest::Shared;
 use crate::rest::answer;
-use crate::rest::asked::Asked;
+use crate::rest::asked::RequestContext;
 use crate::rest::fault::Fault;
 
 /// `GET /v1/nodes/{node}/validate`
 pub(in crate::rest) async fn validate(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
     let node = reference(&node)?;
@@ -45,7 +45,7 @@ pub(in crate::rest) async fn validate(
     Ok(answer::ok(&told))
 }
 
-/// What is said of an interface that has nothing to do.
+/// The result for an interface that has nothing to validate.
 fn without_work(node: &Node, field: &str) -> (String, Value) {
     let interface = field.trim_end_matches("_interface").to_owned();
     if node.spec.interface(&interface).starts_with("no-") {

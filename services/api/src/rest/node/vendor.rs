@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::reference;
 use crate::operations::api::Freshness;
 use crate::operations::project;
-use crate::rest::asked::Asked;
+use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::query::Query;
@@ -47,7 +47,7 @@ pub(in crate::rest) async fn methods(
 /// `/v1/nodes/{node}/vendor_passthru?method=NAME`
 pub(in crate::rest) async fn call(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     verb: Method,
     Path(node): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
@@ -75,7 +75,7 @@ pub(in crate::rest) async fn call(
 
 async fn accept_machine(
     rest: &Shared,
-    asked: &Asked,
+    asked: &RequestContext,
     node: String,
     body: Body,
 ) -> Result<Response, Fault> {

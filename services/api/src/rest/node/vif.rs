@@ -7,7 +7,7 @@ use crate::operations::api::Freshness;
 use crate::operations::project::View;
 use crate::rest::Shared;
 use crate::rest::answer;
-use crate::rest::asked::Asked;
+use crate::rest::asked::RequestContext;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::resource::Context;
@@ -23,7 +23,11 @@ use serde_json::{Value, json};
 const SINCE: u16 = 28;
 
 /// The node's VIFs, or `None` if its network interface has none.
-async fn attached(rest: &Shared, asked: &Asked, node: &str) -> Result<Option<Vec<Vif>>, Fault> {
+async fn attached(
+    rest: &Shared,
+    asked: &RequestContext,
+    node: &str,
+) -> Result<Option<Vec<Vif>>, Fault> {
     asked.version.has("VIFs", SINCE)?;
     let state = rest.api.state(Freshness::Latest).await?;
     let node = reference(node)?.find_for(asked.project(), &state)?;
@@ -45,7 +49,7 @@ pub(in crate::rest) fn internal_info(
 /// `GET`
 pub(in crate::rest) async fn list(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
     let vifs = attached(&rest, &asked, &node).await?.unwrap_or_default();
@@ -56,7 +60,7 @@ pub(in crate::rest) async fn list(
 /// `POST`
 pub(in crate::rest) async fn attach(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
@@ -80,7 +84,7 @@ pub(in crate::rest) async fn attach(
 /// `DELETE …/{vif}`
 pub(in crate::rest) async fn detach(
     rest: Shared,
-    asked: Asked,
+    asked: RequestContext,
     Path((node, vif)): Path<(String, String)>,
 ) -> Result<StatusCode, Fault> {
     if attached(&rest, &asked, &node).await?.is_some() {

@@ -47,7 +47,7 @@ pub(crate) struct ImageCaches {
 
 /// The images of a cache, or the error.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct CacheContents {
     pub(crate) url: String,
     pub(crate) images: Result<Vec<v1::Image>, String>,
 }
@@ -115,13 +115,16 @@ impl ImageCaches {
     }
 
     /// The images of each cache.
-    pub(crate) async fn held(&self) -> Vec<Held> {
+    pub(crate) async fn held(&self) -> Vec<CacheContents> {
         join_all(self.all.iter().map(async |cache| {
             let list = self.call(cache, |channel| async move {
                 service(channel).list_images(v1::ListImagesRequest {}).await
             });
             let images = within(LIST_TIMEOUT, list).await.map(|list| self.labeled(list.images));
-            Held { url: cache.url.clone(), images: images.map_err(|it| it.message().to_owned()) }
+            CacheContents {
+                url: cache.url.clone(),
+                images: images.map_err(|it| it.message().to_owned()),
+            }
         }))
         .await
     }
@@ -295,13 +298,12 @@ fn service(channel: Channel) -> ImageServiceClient<Channel> {
     ImageServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// Whether two caches tell of the same image: what was asked for, and what came of it. Each may
-/// know it by another name.
+/// Whether two caches report the same image, by request and result. Their names for it may differ.
 pub(crate) fn is_same(one: &v1::Image, other: &v1::Image) -> bool {
     one.manifest_digest == other.manifest_digest && one.spec == other.spec
 }
 
-/// Each image once, the newest first, with all places where it can be had.
+/// Deduplicates the images, newest first, each with all its locations.
 fn merged(lists: Vec<v1::ListImagesResponse>) -> Vec<v1::Image> {
     let mut images: Vec<v1::Image> = Vec::new();
     for image in lists.into_iter().flat_map(|list| list.images) {

@@ -1,4 +1,5 @@
-//! What ironic-python-agent sends before it looks up its node. The real one inspects in the tests of whole clusters.
+//! The inventory that ironic-python-agent sends before its lookup. The cluster tests run the real
+//! agent.
 
 use serde_json::{Value, json};
 
@@ -12,12 +13,12 @@ fn collected(address: &str) -> Value {
 }
 
 #[tokio::test]
-async fn an_inventory_that_no_inspection_waits_for_leaves_the_agent_its_lookup() {
+async fn unexpected_inventory_does_not_block_lookup() {
     let ironic = Ironic::start().await;
     let node = json!({"name": "n1", "driver": "fake-hardware"});
     let id = ironic.post("/v1/nodes", node).await.expect(201).body["uuid"].clone();
     ironic.post("/v1/ports", json!({"node_uuid": id, "address": ADDRESS})).await.expect(201);
-    // It is being cleaned then, for which an agent is expected.
+    // The node is now cleaning, so it expects an agent.
     ironic.running.make_available("n1").await;
     ironic.running.start_step("n1").await;
     let revision = ironic.running.revision().await;

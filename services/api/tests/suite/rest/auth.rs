@@ -1,4 +1,4 @@
-//! Who is let in.
+//! Authentication of REST requests.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -10,7 +10,7 @@ use super::Ironic;
 use crate::member::Running;
 
 #[tokio::test]
-async fn a_password_is_asked_for_and_its_owner_is_in_history() {
+async fn basic_auth_requires_password_and_records_actor() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("htpasswd");
     std::fs::write(&file, format!("admin:{}\n", bcrypt::hash("secret", 4).unwrap())).unwrap();
@@ -22,7 +22,7 @@ async fn a_password_is_asked_for_and_its_owner_is_in_history() {
     running.register().await;
     let ironic = Ironic::of(running, directory);
 
-    // What is served may be asked by anybody.
+    // The version document and the lookup are public.
     ironic.get("/v1").await.expect(200);
     assert_ne!(ironic.get("/v1/lookup?addresses=52:54:00:00:00:01").await.status, 401);
     let stranger = ironic.get("/v1/nodes").await.expect(401);

@@ -34,7 +34,7 @@ async fn server() -> String {
 }
 
 #[tokio::test]
-async fn a_config_drive_is_fetched_from_where_that_is_allowed_and_nowhere_else() {
+async fn fetches_config_drive_only_from_allowed_urls() {
     let (url, directory) = (server().await, tempfile::tempdir().unwrap());
     let allowed = vec![format!("{url}/drives/")];
     let running =

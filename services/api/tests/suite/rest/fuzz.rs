@@ -1,4 +1,4 @@
-//! Requests of every shape: none may end in a defect of ours, and what is refused must leave no trace.
+//! Random requests: none may cause an internal error, and a rejected one must change nothing.
 
 use bessemer_api::rest_routes;
 use proptest::prelude::*;
@@ -9,10 +9,10 @@ use serde_json::{Map, Value};
 
 use super::Ironic;
 
-/// Requests of one run. The seed is fixed: a run that fails fails again.
+/// Requests per run. The seed is fixed, so failures are reproducible.
 const REQUESTS: usize = 4000;
 
-/// Words that mean something somewhere, so that requests get past the first check.
+/// Valid keywords, so that requests get past the first check.
 const WORDS: &[&str] = &[
     "",
     "n1",
@@ -152,7 +152,7 @@ const FIELDS: &[&str] = &[
     "colour",
 ];
 
-/// Every route that there is, and some that there are not. `{}` stands for a name.
+/// All routes, and some unknown ones. `{}` stands for a name.
 fn paths() -> Vec<String> {
     let named = |part: &'static str| if part.starts_with('{') { "{}" } else { part };
     let served = rest_routes().iter().map(|(_, route, _)| *route);
@@ -213,14 +213,14 @@ fn json() -> impl Strategy<Value = Value> {
 }
 
 #[derive(Debug)]
-struct Shot {
+struct FuzzRequest {
     method: Method,
     path: String,
     headers: Vec<(String, String)>,
     body: Option<Vec<u8>>,
 }
 
-fn shots() -> impl Strategy<Value = Shot> {
+fn shots() -> impl Strategy<Value = FuzzRequest> {
     let method = proptest::sample::select(
         &[Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE][..],
     );
@@ -245,11 +245,11 @@ fn shots() -> impl Strategy<Value = Shot> {
         1 => proptest::collection::vec(any::<u8>(), 0..40).prop_map(Some),
     ];
     (method, path, proptest::collection::vec(header, 0..2), body)
-        .prop_map(|(method, path, headers, body)| Shot { method, path, headers, body })
+        .prop_map(|(method, path, headers, body)| FuzzRequest { method, path, headers, body })
 }
 
 #[tokio::test]
-async fn no_request_ends_in_a_defect_and_none_that_is_refused_is_stored() {
+async fn random_requests_cause_no_internal_error_and_rejected_ones_store_nothing() {
     let ironic = Ironic::start().await;
     ironic.create("n1").await;
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &[7; 32]);
@@ -260,7 +260,7 @@ async fn no_request_ends_in_a_defect_and_none_that_is_refused_is_stored() {
         let shot = shots.new_tree(&mut runner).unwrap().current();
         let url = format!("{}{}", ironic.running.rest, shot.path);
         let mut request = ironic.http.request(shot.method.clone(), url);
-        // Without a version, most of the API is not there.
+        // Without a version header, most of the API is unavailable.
         if !shot.headers.iter().any(|(name, _)| name.ends_with("version")) {
             request = request.header("x-openstack-ironic-api-version", "latest");
         }

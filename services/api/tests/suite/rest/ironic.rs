@@ -1,4 +1,4 @@
-//! A client of the REST API, as Ironic's are, and a member to ask.
+//! A member and a REST client for tests.
 
 use std::time::Duration;
 
@@ -18,7 +18,6 @@ pub(super) struct Ironic {
     _directory: TempDir,
 }
 
-/// An answer.
 pub(super) struct Answer {
     pub(super) status: u16,
     pub(super) headers: HeaderMap,
@@ -26,7 +25,7 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    /// What is wrong, and the API's reason for it.
+    /// The decoded error, with its message and reason.
     pub(super) fn fault(&self) -> Value {
         let text = self.body["error_message"].as_str().unwrap();
         serde_json::from_str(text).unwrap()

@@ -1,4 +1,4 @@
-//! Tokens of Keystone's, from a small server that answers as Keystone does.
+//! Keystone authentication, against a mock Keystone.
 
 mod projects;
 
@@ -22,28 +22,28 @@ use crate::member::Running;
 
 const PASSWORD: &str = "correct horse";
 
-/// When some tokens were good until.
+/// The expiry time of expired tokens.
 const ENDED: &str = "2000-01-01T00:00:00.000000Z";
 
-/// What the server knows, and what it was asked.
+/// The mock's tokens and request counts.
 #[derive(Debug, Default)]
-struct Known {
-    /// What people's tokens stand for.
+struct MockState {
+    /// The validation response for each user token.
     tokens: HashMap<&'static str, Value>,
-    /// How often the service has signed in; its token is named by that, and the last one alone is good.
+    /// The number of service logins, which also names the only valid service token.
     signed_in: usize,
     asked: usize,
 }
 
 struct Keystone {
     url: String,
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<MockState>>,
     server: JoinHandle<()>,
 }
 
 impl Keystone {
     async fn start(tokens: &[(&'static str, Value)]) -> Self {
-        let known = Known { tokens: tokens.iter().cloned().collect(), ..Known::default() };
+        let known = MockState { tokens: tokens.iter().cloned().collect(), ..MockState::default() };
         let known = Arc::new(Mutex::new(known));
         let route = get(tell).post(sign_in);
         let app = Router::new().route("/v3/auth/tokens", route).with_state(Arc::clone(&known));
@@ -56,14 +56,14 @@ impl Keystone {
         Self { url, known, server }
     }
 
-    /// How often it was signed in to, and asked about tokens.
+    /// The numbers of logins and validations.
     fn counts(&self) -> (usize, usize) {
         let known = self.known.lock().unwrap();
         (known.signed_in, known.asked)
     }
 }
 
-async fn sign_in(State(known): State<Arc<Mutex<Known>>>, body: String) -> Response {
+async fn sign_in(State(known): State<Arc<Mutex<MockState>>>, body: String) -> Response {
     let domain = json!({ "name": "Default" });
     let user = json!({ "name": "ironic", "domain": domain, "password": PASSWORD });
     let expected = json!({ "auth": {
@@ -80,7 +80,7 @@ async fn sign_in(State(known): State<Arc<Mutex<Known>>>, body: String) -> Respon
 }
 
 async fn tell(
-    State(known): State<Arc<Mutex<Known>>>,
+    State(known): State<Arc<Mutex<MockState>>>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Response {
@@ -136,7 +136,7 @@ async fn start(keystone: &Keystone) -> Ironic {
 }
 
 #[tokio::test]
-async fn a_token_opens_what_its_roles_and_project_may() {
+async fn authorizes_by_token_roles_and_project() {
     let keystone = Keystone::start(&[
         ("root", token("root", "admin", ("system", json!({ "all": true })))),
         ("owner", token("olga", "member", project("a"))),
@@ -147,7 +147,7 @@ async fn a_token_opens_what_its_roles_and_project_may() {
     .await;
     let ironic = start(&keystone).await;
 
-    // What is served may be asked by anybody, and Keystone is not troubled with it.
+    // The version document is public, and causes no call to Keystone.
     ironic.look("nonsense", "/v1").await.expect(200);
     for stranger in [ironic.get("/v1/nodes").await, ironic.look("guess", "/v1/nodes").await] {
         let stranger = stranger.expect(401);
@@ -178,7 +178,7 @@ async fn a_token_opens_what_its_roles_and_project_may() {
             assert_eq!(count(held, path).await, 1, "{path} by {held}");
         }
     }
-    // A node of others is as good as none, whatever is asked of it.
+    // Another project's node is indistinguishable from a missing one.
     for (there, nowhere) in [
         ("/v1/nodes/n2", "/v1/nodes/n3"),
         ("/v1/nodes/n2/states", "/v1/nodes/n3/states"),
@@ -196,7 +196,7 @@ async fn a_token_opens_what_its_roles_and_project_may() {
     patch("owner").await.expect(200);
     patch("lessee").await.expect(403);
     patch("reader").await.expect(403);
-    // By REST that is how a lessee says what to deploy.
+    // Over REST, a lessee chooses its image through `instance_info`.
     let image =
         json!([{ "op": "add", "path": "/instance_info/image_source", "value": "http://a/b" }]);
     ironic.by("lessee", Method::PATCH, "/v1/nodes/n1", image).await.expect(200);
@@ -223,7 +223,7 @@ async fn a_token_opens_what_its_roles_and_project_may() {
 }
 
 #[tokio::test]
-async fn keystone_is_asked_once_and_may_be_away_then() {
+async fn cached_token_survives_keystone_outage() {
     let reader = || token("rita", "reader", ("system", json!({ "all": true })));
     let keystone =
         Keystone::start(&[("one", reader()), ("two", reader()), ("three", reader())]).await;
@@ -233,7 +233,7 @@ async fn keystone_is_asked_once_and_may_be_away_then() {
         ironic.look("one", "/v1/nodes").await.expect(200);
     }
     assert_eq!(keystone.counts(), (1, 1));
-    // The service's own token has ended: it takes another one, and nobody notices.
+    // The service's token has expired, and is renewed transparently.
     keystone.known.lock().unwrap().signed_in += 1;
     ironic.look("two", "/v1/nodes").await.expect(200);
     assert_eq!(keystone.counts(), (3, 2));
@@ -246,7 +246,7 @@ async fn keystone_is_asked_once_and_may_be_away_then() {
 }
 
 #[tokio::test]
-async fn a_service_goes_on_for_somebody_whose_token_has_ended() {
+async fn service_token_permits_expired_user_token() {
     let mut ended = token("rita", "reader", ("system", json!({ "all": true })));
     ended["expires_at"] = ENDED.into();
     let keystone = Keystone::start(&[
@@ -264,7 +264,7 @@ async fn a_service_goes_on_for_somebody_whose_token_has_ended() {
     with("service").await.expect(200);
     assert_eq!(keystone.counts(), (1, 2), "it is asked once about each");
     ironic.look("ended", "/v1/nodes").await.expect(401);
-    // Nobody else speaks for a service, nor does a service whose own token has ended.
+    // A user's token, an expired one or an unknown one is not a service token.
     for other in ["olga", "ended", "guess"] {
         with(other).await.expect(401);
     }

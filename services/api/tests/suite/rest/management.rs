@@ -1,4 +1,4 @@
-//! What is below a node beside its states: indicator, virtual media, children, and what no node has.
+//! A node's subresources: indicator, virtual media, children, and unsupported ones.
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::model::node::{ManagementChange, ManagementRequest};
@@ -27,9 +27,9 @@ async fn report(ironic: &Ironic, change: ManagementChange, failure: Option<&str>
         .unwrap();
 }
 
-/// In the fields by which Metal3 follows a `DataImage`.
+/// Checks the fields by which Metal3 follows a `DataImage`.
 #[tokio::test]
-async fn a_node_is_reserved_until_its_medium_is_attached_or_its_error_says_why_not() {
+async fn attaching_media_reserves_node_until_success_or_error() {
     let ironic = Ironic::start().await;
     ironic.create("n1").await;
     let path = "/v1/nodes/n1/vmedia";
@@ -67,7 +67,7 @@ async fn a_node_is_reserved_until_its_medium_is_attached_or_its_error_says_why_n
 }
 
 #[tokio::test]
-async fn the_indicator_is_as_it_was_set_last() {
+async fn indicator_shows_last_requested_state() {
     let ironic = Ironic::start().await;
     ironic.create("n1").await;
     let all = "/v1/nodes/n1/management/indicators";
@@ -99,7 +99,7 @@ async fn children_are_listed() {
 }
 
 #[tokio::test]
-async fn what_no_node_has_is_refused_with_what_there_is_instead() {
+async fn unsupported_feature_error_names_the_alternative() {
     let ironic = Ironic::start().await;
     ironic.create("n1").await;
     ironic

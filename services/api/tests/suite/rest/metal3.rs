@@ -1,4 +1,4 @@
-//! What Metal3's baremetal-operator asks, in its words.
+//! The requests of Metal3's baremetal-operator.
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::model::node::StepResult;
@@ -11,7 +11,7 @@ use crate::member::id_of;
 const HOST: &str = "metal3~host-0";
 
 #[tokio::test]
-async fn a_host_is_registered_prepared_and_adopted_as_it_runs() {
+async fn registers_prepares_and_adopts_running_host() {
     let ironic = Ironic::start().await;
     let running = &ironic.running;
     let host = format!("/v1/nodes/{HOST}");
@@ -56,7 +56,7 @@ async fn a_host_is_registered_prepared_and_adopted_as_it_runs() {
     running.claim(HOST).await;
     running.run_step(HOST, StepResult::Done).await;
 
-    // A fault would have it wait for the end of maintenance.
+    // A fault would make the operator wait for the end of maintenance.
     let node = running.get(HOST).await;
     let epoch = node.status.as_ref().unwrap().claim.as_ref().unwrap().epoch;
     let (node, result) = (id_of(&node), Err("the BMC is silent".to_owned()));
@@ -82,7 +82,7 @@ async fn a_host_is_registered_prepared_and_adopted_as_it_runs() {
     let verdicts = ironic.get(&format!("{host}/validate")).await.expect(200).body;
     assert_eq!(verdicts["deploy"], json!({"result": true}));
 
-    // Nobody says what runs on it.
+    // Adopt without describing the deployed system.
     ironic.put(&provision, json!({"target": "adopt"})).await.expect(202);
     running.run_step(HOST, StepResult::Done).await;
     assert_eq!(ironic.get(&host).await.body["provision_state"], "active");

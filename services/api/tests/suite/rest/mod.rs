@@ -1,4 +1,4 @@
-//! Ironic's REST API, asked over HTTP.
+//! Ironic's REST API over HTTP.
 
 mod agent;
 mod auth;
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use self::ironic::{Answer, Ironic};
 
 #[tokio::test]
-async fn versions_are_told_and_kept_to() {
+async fn negotiates_and_enforces_microversions() {
     let ironic = Ironic::start().await;
     let root = ironic.get("/").await.expect(200);
     assert_eq!(root.body["default_version"]["version"], "1.115");
@@ -70,7 +70,7 @@ async fn nodes_are_enrolled_listed_and_changed() {
     ironic.get("/v1/nodes/n1?fields=colour").await.expect(400);
     ironic.get("/v1/nodes/n2").await.expect(404);
 
-    // One key after the other; the secret stays.
+    // Keys change individually, and the masked secret is kept.
     let patch = json!([
         {"op": "add", "path": "/extra/row", "value": "b"},
         {"op": "replace", "path": "/driver_info",
@@ -104,7 +104,7 @@ async fn nodes_are_enrolled_listed_and_changed() {
 }
 
 #[tokio::test]
-async fn lists_of_any_length_hold_the_nodes_as_they_are_shown() {
+async fn list_items_match_show_at_any_length() {
     let ironic = Ironic::start().await;
     let mut nodes = Vec::new();
     for number in 0..35 {
@@ -128,7 +128,7 @@ async fn lists_of_any_length_hold_the_nodes_as_they_are_shown() {
 }
 
 #[tokio::test]
-async fn lists_are_filtered_sorted_and_cut_into_pages() {
+async fn list_filters_sorts_and_paginates() {
     let ironic = Ironic::start().await;
     for name in ["b", "d", "a", "c"] {
         ironic.create(name).await;
@@ -155,7 +155,7 @@ async fn lists_are_filtered_sorted_and_cut_into_pages() {
     assert_eq!(names("?provision_state=enroll&limit=3").await.len(), 4);
     assert_eq!(names("?associated=true").await.len(), 0);
     assert_eq!(names("?conductor=conductor-1").await.len(), 4);
-    // The last one of a page may have left the list before the next page is asked for.
+    // A page's last node may leave the list before the next page is requested.
     let page = ironic.get("/v1/nodes?maintenance=false&limit=2").await.expect(200).body;
     let next = page["next"].as_str().unwrap().strip_prefix(&ironic.running.rest).unwrap();
     ironic.put("/v1/nodes/d/maintenance", Value::Null).await.expect(202);
@@ -202,7 +202,7 @@ async fn a_node_is_taken_through_its_states() {
         "the first version knew no `available`"
     );
 
-    // Not described yet.
+    // `instance_info` has no image yet.
     let direct = json!([{"op": "add", "path": "/deploy_interface", "value": "direct"}]);
     ironic.patch("/v1/nodes/n1", direct).await.expect(200);
     let refused = ironic.put(provision, json!({"target": "active"})).await.expect(400);
@@ -246,7 +246,7 @@ async fn a_node_is_taken_through_its_states() {
     assert_eq!(deployment.root_device["size"], "40");
     assert_eq!(deployment.config_drive.unwrap().user_data, b"#!/bin/sh\n");
     assert_eq!(deployment.image.unwrap().source, "http://images/debian.raw");
-    // A node at work is told other things all the same.
+    // A busy node still accepts other updates.
     let patch = json!([{"op": "add", "path": "/extra/a", "value": 1}]);
     ironic.patch("/v1/nodes/n1", patch).await.expect(200);
     ironic.put(provision, json!({"target": "abort"})).await.expect(202);
@@ -325,7 +325,7 @@ async fn nodes_are_allocated_by_class_and_traits() {
 }
 
 #[tokio::test]
-async fn later_verbs_are_known_by_their_versions() {
+async fn verbs_require_their_microversion() {
     let ironic = Ironic::start().await;
     let provision = "/v1/nodes/n1/states/provision";
     ironic.create("n1").await;
@@ -349,7 +349,7 @@ async fn later_verbs_are_known_by_their_versions() {
 }
 
 #[tokio::test]
-async fn power_is_asked_for_in_ironics_words() {
+async fn accepts_ironic_power_targets() {
     let ironic = Ironic::start().await;
     let power = "/v1/nodes/n1/states/power";
     ironic.create("n1").await;
@@ -370,7 +370,7 @@ async fn power_is_asked_for_in_ironics_words() {
 }
 
 #[tokio::test]
-async fn a_request_that_is_repeated_is_one_and_versions_are_compared() {
+async fn retries_are_idempotent_and_versions_are_checked() {
     let ironic = Ironic::start().await;
     let body = json!({"driver": "fake-hardware"});
     let id = [("x-request-id", "req-1")];
@@ -391,7 +391,7 @@ async fn a_request_that_is_repeated_is_one_and_versions_are_compared() {
     ironic.ask(Method::PATCH, &path, &old, &patch).await.expect(412);
     ironic.ask(Method::DELETE, &path, &old, &Value::Null).await.expect(412);
 
-    // What it removes is gone when it is repeated.
+    // The removed key no longer exists when the patch is retried.
     let patch = json!([
         {"op": "remove", "path": "/extra/a"}, {"op": "replace", "path": "/maintenance", "value": true},
     ]);
@@ -402,7 +402,7 @@ async fn a_request_that_is_repeated_is_one_and_versions_are_compared() {
 }
 
 #[tokio::test]
-async fn a_node_is_an_instances_by_its_uuid() {
+async fn instance_uuid_associates_node() {
     let ironic = Ironic::start().await;
     let running = &ironic.running;
     ironic.create("n1").await;
@@ -427,7 +427,7 @@ async fn a_node_is_an_instances_by_its_uuid() {
     ironic.patch("/v1/nodes/n1", instance(json!(other))).await.expect(409);
     ironic.patch("/v1/nodes/n1", instance(json!("web-1"))).await.expect(409);
     ironic.get(&format!("/v1/allocations/{one}")).await.expect(200);
-    // Its machine is in use: only maintenance takes it from who has it.
+    // The machine is in use, so releasing its instance requires maintenance.
     let take = |maintenance: bool| {
         json!([
             {"op": "add", "path": "/extra/a", "value": 1},
@@ -483,7 +483,7 @@ async fn ports_conductors_and_drivers_are_shown() {
 }
 
 #[tokio::test]
-async fn pages_of_other_sites_change_nothing() {
+async fn rejects_cross_site_requests() {
     let ironic = Ironic::start().await;
     let node = json!({"driver": "fake-hardware"});
     for foreign in [("sec-fetch-site", "cross-site"), ("origin", "http://evil.example")] {
@@ -491,7 +491,7 @@ async fn pages_of_other_sites_change_nothing() {
         assert_eq!(refused.fault()["reason"], "CROSS_ORIGIN");
         ironic.ask(Method::GET, "/v1/nodes", &[foreign], &Value::Null).await.expect(200);
     }
-    // By DNS, its name may mean this computer.
+    // DNS rebinding.
     let rebound = [("host", "evil.example:6380")];
     let refused = ironic.ask(Method::GET, "/v1/nodes", &rebound, &Value::Null).await.expect(421);
     assert_eq!(refused.fault()["reason"], "UNKNOWN_HOST");
@@ -499,7 +499,7 @@ async fn pages_of_other_sites_change_nothing() {
 }
 
 #[tokio::test]
-async fn bodies_without_end_or_measure_are_refused() {
+async fn rejects_oversized_bodies() {
     let ironic = Ironic::start().await;
     let send = async |body: String| {
         let request = ironic.http.post(format!("{}/v1/nodes", ironic.running.rest));
@@ -509,7 +509,7 @@ async fn bodies_without_end_or_measure_are_refused() {
     assert_eq!(send(format!("\"{}\"", "x".repeat(2 * 1024 * 1024))).await, 413);
     assert_eq!(send("{".to_owned()).await, 400);
     let revision = ironic.running.revision().await;
-    // It says that it is a gigabyte: nothing of it is waited for.
+    // A declared length of a gigabyte is rejected without waiting for the body.
     let address = ironic.running.rest.trim_start_matches("http://").to_owned();
     let mut stream = tokio::net::TcpStream::connect(&address).await.unwrap();
     let head = format!(

@@ -1,4 +1,4 @@
-//! Resources beside nodes and allocations: ports that are changed, lists of steps, shards, and what is known of firmware.
+//! Ports, templates, shards, firmware and the other resources beside nodes and allocations.
 
 use bessemer_domain::model::node::{Firmware, FirmwareComponent, PowerState, StepResult};
 use bessemer_proto::v1::GetTemplateRequest;
@@ -32,7 +32,7 @@ async fn a_port_is_patched_field_by_field() {
     let remove = json!([{"op": "remove", "path": "/physical_network"}]);
     let patched = ironic.patch(&path, remove).await.expect(200).body;
     assert_eq!(patched["physical_network"], Value::Null);
-    // Clients that change different keys at once do not get into each other's way.
+    // Concurrent patches of different keys do not conflict.
     let keys = ["k1", "k2", "k3", "k4", "k5"];
     let patches = keys.map(|key| {
         let patch = json!([{"op": "add", "path": format!("/extra/{key}"), "value": 1}]);
@@ -59,7 +59,7 @@ async fn a_port_is_patched_field_by_field() {
 }
 
 #[tokio::test]
-async fn port_groups_have_ports_and_go_when_they_are_empty() {
+async fn deletes_port_group_only_when_empty() {
     let ironic = Ironic::start().await;
     let node = ironic.create("n1").await;
     let body = json!({"node_uuid": node, "name": "bond0", "address": "52:54:00:AA:00:10",
@@ -110,7 +110,7 @@ async fn port_groups_have_ports_and_go_when_they_are_empty() {
 }
 
 #[tokio::test]
-async fn volumes_keep_their_secrets() {
+async fn masks_volume_secrets() {
     let ironic = Ironic::start().await;
     let node = ironic.create("n1").await;
     let index = ironic.get("/v1/nodes/n1/volume").await.expect(200).body;
@@ -168,7 +168,7 @@ async fn nodes_are_in_a_chassis() {
 }
 
 #[tokio::test]
-async fn inspection_rules_are_told_in_ironics_form() {
+async fn inspection_rules_use_ironic_format() {
     let ironic = Ironic::start().await;
     let all = "/v1/inspection_rules";
     let conditions = json!([{"op": "!lt", "args": {"values": ["{inventory[cpu][count]}", 64]}}]);
@@ -230,7 +230,7 @@ async fn deploy_templates_and_runbooks_are_made_listed_patched_and_deleted() {
         ironic.delete(&one).await.expect(204);
         ironic.get(&one).await.expect(404);
     }
-    // What a client leaves as it was shown stays, secrets behind masks too.
+    // Unchanged values are kept, including masked secrets.
     let secret = json!({"interface": "deploy", "step": "burn_in", "args": {"api_token": "t"}, "priority": 50});
     let body = json!({"name": "CUSTOM_SECRET", "steps": [secret]});
     let made = ironic.post("/v1/deploy_templates", body).await.expect(201).body;
@@ -250,7 +250,7 @@ async fn deploy_templates_and_runbooks_are_made_listed_patched_and_deleted() {
 }
 
 #[tokio::test]
-async fn firmware_is_told_and_secure_boot_is_a_step() {
+async fn shows_firmware_and_sets_secure_boot_by_step() {
     let ironic = Ironic::start().await;
     ironic.create("n1").await;
     let bios = "/v1/nodes/n1/bios";
@@ -260,7 +260,7 @@ async fn firmware_is_told_and_secure_boot_is_a_step() {
     ironic.running.run_step("n1", StepResult::Done).await;
 
     let secure = json!({"target": true});
-    // Repeated, it is the same, though the node is at work by now.
+    // A retry succeeds, although the node is busy by now.
     for _attempt in 0..2 {
         let (path, id) = ("/v1/nodes/n1/states/secure_boot", [("x-request-id", "req-1")]);
         ironic.ask(Method::PUT, path, &id, &secure).await.expect(202);
@@ -301,7 +301,7 @@ async fn firmware_is_told_and_secure_boot_is_a_step() {
 }
 
 #[tokio::test]
-async fn a_node_boots_something_else_when_it_is_started_next() {
+async fn sets_next_boot_device() {
     let ironic = Ironic::start().await;
     ironic.create("n1").await;
     let path = "/v1/nodes/n1/management/boot_device";
@@ -346,7 +346,7 @@ async fn shards_are_counted() {
 }
 
 #[tokio::test]
-async fn vifs_are_agreed_to_as_by_the_network_interface_noop() {
+async fn noop_network_interface_accepts_vifs() {
     let ironic = Ironic::start().await;
     ironic.create("n1").await;
     let vifs = "/v1/nodes/n1/vifs";
@@ -360,7 +360,7 @@ async fn vifs_are_agreed_to_as_by_the_network_interface_noop() {
 }
 
 #[tokio::test]
-async fn events_go_on_after_a_revision_and_tell_no_secret() {
+async fn events_resume_after_revision_and_mask_secrets() {
     let ironic = Ironic::start().await;
     let begun = ironic.running.revision().await;
     let node =
@@ -382,7 +382,7 @@ async fn events_go_on_after_a_revision_and_tell_no_secret() {
 }
 
 #[tokio::test]
-async fn patches_of_an_allocation_at_the_same_time_are_all_kept_and_a_repeat_is_done_once() {
+async fn allocation_patches_merge_concurrently_and_are_idempotent() {
     let ironic = Ironic::start().await;
     ironic.post("/v1/allocations", json!({"name": "a", "resource_class": "x"})).await.expect(201);
     let add = |key: &str| {
