@@ -1,4 +1,4 @@
-//! The rules of the architecture that a manifest can break: who may know whom, and under which licences we ship.
+//! Checks the architecture's dependency rules and the licences of shipped crates.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -9,7 +9,7 @@ use std::process::Command;
 use regex::Regex;
 use serde_json::Value;
 
-/// Crates of ours, and what must not be among their direct dependencies.
+/// Our crates, and the direct dependencies that each must not have.
 const MUST_NOT: &[(&str, &[&str])] = &[
     ("bessemer-proto", &["bessemer-*"]),
     (
@@ -55,7 +55,7 @@ const SERVICES: [&str; 5] = [
     "bessemer-image-cache",
 ];
 
-/// Crates that only one of ours may name.
+/// Dependencies that only one of our crates may have.
 const ONLY: &[(&str, &str)] = &[
     ("openraft", "bessemer-ledger"),
     ("sled", "bessemer-ledger"),
@@ -99,7 +99,7 @@ fn matches(pattern: &str, name: &str) -> bool {
 }
 
 #[test]
-fn crates_know_only_whom_they_may() {
+fn crates_have_only_allowed_dependencies() {
     let all = dependencies();
     let mut broken = Vec::new();
     for (name, forbidden) in MUST_NOT {
@@ -393,7 +393,7 @@ fn there_is_one_tls_provider() {
 }
 
 #[test]
-fn every_licence_is_one_we_may_ship_under() {
+fn dependencies_have_allowed_licences() {
     let policy = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../deny.toml"));
     let policy = policy.unwrap();
     let allowed: BTreeSet<_> = policy
@@ -423,7 +423,8 @@ fn every_licence_is_one_we_may_ship_under() {
     assert!(refused.is_empty(), "{refused:#?}");
 }
 
-/// Targets without tests have `test = false`, which saves linking an empty executable. A test added there would never run.
+/// Targets without tests have `test = false`, which saves linking an empty executable. A test added
+/// there would never run.
 #[test]
 fn targets_without_a_test_harness_have_no_tests() {
     let output = Command::new(env!("CARGO"))

@@ -1,4 +1,4 @@
-//! Who may do what: every RPC and every route by every role, as the table says; tokens; projects.
+//! Access control: every RPC and route for every role, tokens, and projects.
 
 use std::fs;
 use std::process::Output;
@@ -18,14 +18,14 @@ use tonic::{Code, Status};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A refusal comes at once; what is let through may take its time, and need not be waited for.
+/// A refusal is immediate. An authorized call may take longer, and is not awaited.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(3);
 
 pub(crate) fn alone() -> Options {
     Options { members: 1, conductors: 0, nats: false, tls: true, ..Options::default() }
 }
 
-/// Somebody of each role, somebody who is held to a project, and somebody who shows nothing.
+/// A caller of each role, a project-scoped one, and an anonymous one.
 fn everybody(cluster: &Cluster) -> Vec<(Option<Identity>, Transport)> {
     let pki = cluster.pki.as_ref().unwrap();
     let mut everybody = Vec::new();
@@ -48,7 +48,7 @@ pub(crate) fn nobody(cluster: &Cluster) -> Transport {
     Config { ca_file, ..Config::default() }.client(None).unwrap()
 }
 
-/// What the table says about somebody: let through, or refused so.
+/// The result that the permission table prescribes for a caller.
 fn expected(need: Need, who: Option<&Identity>) -> Result<(), Code> {
     match (need, who) {
         (Need::Nothing, _) => Ok(()),
@@ -65,7 +65,7 @@ async fn call(channel: Channel, rpc: &str) -> Result<(), Status> {
     let mut grpc = tonic::client::Grpc::new(channel);
     grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let path = format!("/{rpc}").parse().unwrap();
-    // An empty message: every service takes it for one of its own.
+    // An empty message decodes as any request type.
     let request = tonic::Request::new(futures::stream::iter([()]));
     let codec = tonic_prost::ProstCodec::<(), ()>::default();
     let called = grpc.streaming(request, path, codec);
@@ -75,9 +75,9 @@ async fn call(channel: Channel, rpc: &str) -> Result<(), Status> {
     }
 }
 
-/// The table is what the servers do.
+/// The servers enforce the permission table.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_rpc_answers_every_role_as_the_table_says() {
+async fn rpcs_enforce_permission_table_for_every_role() {
     let cluster = Cluster::start(&alone()).await.unwrap();
     let mut wrong = Vec::new();
     for (identity, transport) in everybody(&cluster) {
@@ -94,7 +94,7 @@ async fn every_rpc_answers_every_role_as_the_table_says() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    // What is in no table is for nobody.
+    // An RPC that is not in the table is denied to everyone.
     let config = cluster.pki.as_ref().unwrap().issue("admin", "curious", &[]).unwrap();
     let admin = config.client(None).unwrap();
     let channel = admin.connect(&admin.endpoint(&cluster.api_urls()[0]).unwrap()).await.unwrap();
@@ -103,7 +103,7 @@ async fn every_rpc_answers_every_role_as_the_table_says() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_route_answers_every_role_as_the_table_says() {
+async fn routes_enforce_permission_table_for_every_role() {
     let cluster = Cluster::start(&alone()).await.unwrap();
     let rest = cluster.rest_url(1).unwrap();
     let mut wrong = Vec::new();
@@ -132,7 +132,7 @@ async fn every_route_answers_every_role_as_the_table_says() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_dashboard_is_for_who_has_signed_in() {
+async fn dashboard_requires_sign_in() {
     let cluster = Cluster::start(&Options { conductors: 1, ..alone() }).await.unwrap();
     let output = cluster.bessemer(&[1], &["node", "create", "--name", "n", "--driver", "fake"]);
     assert!(output.unwrap().status.success());
@@ -147,7 +147,7 @@ async fn the_dashboard_is_for_who_has_signed_in() {
             let request = request.header("sec-fetch-site", "same-origin");
             let answer = request.header("accept", "application/json").send().await.unwrap();
             let status = answer.status().as_u16();
-            // Signing in without a token is refused like that, too.
+            // A sign-in without a token gets the same status codes.
             let is_sign_in = *route == "/sign-in";
             let refused = Some(status).filter(|it| !is_sign_in && matches!(it, 401 | 403));
             let wanted = expected(*need, identity.as_ref()).err();
@@ -159,7 +159,7 @@ async fn the_dashboard_is_for_who_has_signed_in() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 
-    // A person without a certificate is led to the form, and a token opens.
+    // A user without a certificate is redirected to the form, and signs in with a token.
     let http = browser(&nobody(&cluster));
     let led = http.get(&url).header("accept", "text/html").send().await.unwrap();
     assert_eq!(
@@ -243,7 +243,7 @@ pub(crate) fn bessemer(cluster: &Cluster, token: &str, arguments: &[&str]) -> Ou
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn people_come_with_tokens_for_as_long_as_their_lines_are_there() {
+async fn token_is_valid_while_listed_in_token_file() {
     let cluster = Cluster::start(&Options { conductors: 1, ..alone() }).await.unwrap();
     let tokens = cluster.home().join("tokens");
     let (reader, reader_line) = issue(&["rita", "--role", "reader"]);
@@ -274,7 +274,7 @@ async fn people_come_with_tokens_for_as_long_as_their_lines_are_there() {
     refused(run(&reader, create("more")), "reader rita may not call");
     refused(run(&late, create("more")), "has expired");
     refused(run("bsm_guess", create("more")), "is not in this service's token_file");
-    // A secret is neither shown nor sent where others can read it.
+    // A token is neither printed nor sent in plaintext.
     let path = cluster.home().join("token-of-somebody");
     let mut plain = std::process::Command::new(binary("bessemer"));
     plain.args(["--api", "http://127.0.0.1:1", "node", "list", "--token-file"]).arg(path);
@@ -288,7 +288,7 @@ async fn people_come_with_tokens_for_as_long_as_their_lines_are_there() {
     .await
     .unwrap();
 
-    // Ironic's clients show theirs in a header of their own.
+    // Ironic's clients send the token in `X-Auth-Token`.
     let rest = cluster.rest_url(1).unwrap();
     let tls = nobody(&cluster).http_client().unwrap();
     let http = reqwest::Client::builder().tls_backend_preconfigured(tls).build().unwrap();
@@ -335,9 +335,9 @@ async fn owner_cannot_point_its_node_at_the_bmc_of_another() {
     owner.update_node(set("127.0.0.1:3")).await.unwrap();
 }
 
-/// An owner works with its nodes, a lessee uses them, and neither sees those of others.
+/// An owner manages its nodes, a lessee uses them, and neither sees other projects' nodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn people_of_a_project_see_its_nodes_alone() {
+async fn project_users_see_only_their_nodes() {
     let cluster = Cluster::start(&Options { conductors: 1, ..alone() }).await.unwrap();
     for (name, change) in [("owned", "owner"), ("leased", "lessee"), ("foreign", "description")] {
         let output =

@@ -1,5 +1,5 @@
-//! Deploy interface `anaconda`: a machine behind a BMC boots an installer over the network. The installer is this test: it has the
-//! kickstart that the machine was given read by pykickstart, and does the scripts that it holds.
+//! Deploy interface `anaconda`: a machine behind a BMC boots an installer over the network. The
+//! test acts as the installer: it parses the kickstart with pykickstart, and runs its scripts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -27,11 +27,11 @@ const LIMIT: Duration = Duration::from_secs(120);
 /// Longer than a test takes.
 const BOOT_SECONDS: u64 = 600;
 
-/// Whose kickstarts a template of ours must be good for.
+/// The kickstart versions for which our template must be valid.
 const VERSIONS: [&str; 4] = ["RHEL8", "RHEL9", "RHEL10", "F43"];
 
-/// The machine: what the BMC's simulator calls for its chassis. Switched on with the network as boot device it does what iPXE
-/// does with the conductor's script, and what the installer does first of all.
+/// The BMC simulator's chassis script. On a network boot, it follows the conductor's script as iPXE
+/// would, and fetches the kickstart.
 const CHASSIS: &str = r#"#!/bin/sh
 cd "$(dirname "$0")"
 case "$2 $3" in
@@ -49,7 +49,7 @@ case "$2 $3" in
 esac
 "#;
 
-/// Reads a kickstart as the installer does, and tells what matters here.
+/// Parses a kickstart as the installer does, and prints the parts under test.
 const READ: &str = r#"
 import json, sys
 from pykickstart.parser import KickstartParser
@@ -80,11 +80,11 @@ struct Site {
 }
 
 impl Site {
-    /// A machine that is available, whose installer has so long to begin.
+    /// An available machine whose installer must start within `boot_seconds`.
     async fn start(boot_seconds: u64) -> Self {
         let python = python(env!("CARGO_TARGET_TMPDIR").as_ref(), PYKICKSTART);
         let port = free_port();
-        // What it is put behind ends with the table `[agent]`.
+        // This is appended to a configuration that ends with the `[agent]` table.
         let conductor_config = format!(
             "boot_seconds = {boot_seconds}\n[http]\nlisten = \"127.0.0.1:{port}\"\n[anaconda]\nksvalidator = \"{}\"\n",
             python.with_file_name("ksvalidator").display()
@@ -118,7 +118,7 @@ impl Site {
         self.cluster.deploy(NAME, spec).await.unwrap();
     }
 
-    /// What the machine was told when it was switched on.
+    /// The kickstart that the machine fetched at boot.
     async fn kickstart(&self) -> PathBuf {
         let path = self.machine.join("kickstart");
         wait_for("kickstart", LIMIT, async || {
@@ -135,7 +135,8 @@ impl Site {
         serde_json::from_str(&run(&mut command, "pip install pykickstart")).unwrap()
     }
 
-    /// Does the kickstart's scripts of a kind, with the machine's directory in the place of the new system's root.
+    /// Runs the kickstart's scripts of one kind, with the machine's directory as the new system's
+    /// root.
     fn install(&self, kickstart: &Value, kind: &str) {
         let scripts = kickstart["scripts"].as_array().unwrap();
         let scripts: Vec<_> = scripts.iter().filter(|script| script[0] == kind).collect();
@@ -147,7 +148,7 @@ impl Site {
         }
     }
 
-    /// What an installer says, as Ironic's templates have it said; the status of the answer.
+    /// Sends an installer's heartbeat as Ironic's templates do, and returns the HTTP status.
     fn say(&self, kickstart: &str, token: &str, status: &str) -> String {
         let url = kickstart.split_whitespace().find(|word| word.contains("/v1/heartbeat/"));
         let said = format!(r#"{{"agent_token": "{token}", "agent_status": "{status}"}}"#);
@@ -241,7 +242,7 @@ async fn a_machine_is_installed_by_its_kickstart() {
     }
     let [read, ..] = read;
 
-    // Whoever has another token, or comes when the installer has begun, is not heard.
+    // A wrong token is rejected, as is a kickstart request after the installer has started.
     assert_eq!(site.say(&text, "guessed", "end"), "403");
     site.install(&read, "pre");
     let late = run(
@@ -253,7 +254,7 @@ async fn a_machine_is_installed_by_its_kickstart() {
     );
     assert!(late.contains("has another installer since its last boot"), "{late}");
 
-    // The installer does not notice that the conductor was away, nor is the machine booted anew.
+    // A conductor restart neither disturbs the installer nor reboots the machine.
     site.cluster.conductors[0].kill();
     site.cluster.conductors[0].restart().unwrap();
     site.install(&read, "post");
@@ -263,7 +264,7 @@ async fn a_machine_is_installed_by_its_kickstart() {
     let meta_data: Value = serde_json::from_slice(&meta_data).unwrap();
     assert_eq!(meta_data["hostname"], "installed");
 
-    // It is not taken for installed before it has switched itself off.
+    // The installation is complete only when the machine has powered itself off.
     wait_for("boot device to be the disk", LIMIT, async || match site.record("boot").trim() {
         "default" => Ok(()),
         other => Err(other.to_owned()),
@@ -354,7 +355,7 @@ async fn stock_template_of_ironic_works_for_trees_and_live_images() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_installer_that_gives_up_ends_the_deployment_with_its_words() {
+async fn installer_failure_fails_deployment_with_its_message() {
     let site = Site::start(BOOT_SECONDS).await;
     let template = "cmdline\nreboot\nurl --url={{ ks_options.repo_url }}\n# {{ node.name }}\n\
                     %onerror\ncurl -sSf -X PUT -d '{\"agent_token\": \"{{ ks_options.agent_token }}\", \
@@ -382,7 +383,7 @@ async fn an_installer_that_gives_up_ends_the_deployment_with_its_words() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_template_that_is_no_kickstart_fails_before_the_machine_is_touched() {
+async fn invalid_template_fails_before_the_machine_is_touched() {
     let site = Site::start(BOOT_SECONDS).await;
     let before = site.record("orders.log");
     let hungry = format!("{{% set a = 'aaaaaaaa' %}}{}", "{% set a = a ~ a %}".repeat(40));
@@ -417,7 +418,7 @@ async fn a_template_that_is_no_kickstart_fails_before_the_machine_is_touched() {
     }
 }
 
-/// Somebody else may have been given its kickstart, or it hangs.
+/// Another host may have fetched the kickstart, or the installer may hang.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_machine_whose_installer_does_not_begin_is_booted_again() {
     let site = Site::start(15).await;

@@ -1,4 +1,5 @@
-//! Deploy interface `ansible`: real playbooks by a real `ansible-playbook` through a real SSH server.
+//! Deploy interface `ansible`: real playbooks by a real `ansible-playbook` through a real SSH
+//! server.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
@@ -23,10 +24,11 @@ const NAME: &str = "player";
 
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Text of the node's that would be a template. On the conductor's host, it could be a command.
+/// Node data that must not be evaluated as a template, which could run a command on the conductor's
+/// host.
 const TEMPLATE: &str = "{{ 1+1 }}";
 
-/// Puts the image where the node's `extra` says.
+/// Writes the image to the path in the node's `extra`.
 const WRITE: &str = r#"
 - hosts: all
   gather_facts: false
@@ -41,7 +43,7 @@ const WRITE: &str = r#"
       ansible.builtin.shell: curl -sSf "{{ ironic.image.url }}" | dd of="{{ ironic.node.extra.disk }}" bs=1M conv=notrunc,fsync
 "#;
 
-/// Notes that it begins, waits for a file, and fails if there is something in it.
+/// Logs its start, waits for a file, and fails if that is not empty.
 const WAIT: &str = r#"
 - hosts: all
   gather_facts: false
@@ -69,7 +71,7 @@ fn start_ssh_server(home: &Path, port: u16) -> Process {
         command.args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(home.join(key));
         run(&mut command, SSH_SERVER);
     }
-    // As root, it wants the place where it locks others in.
+    // As root, sshd needs its privilege separation directory.
     if std::fs::metadata(home).unwrap().uid() == 0 {
         std::fs::create_dir_all("/run/sshd").unwrap();
     }
@@ -87,7 +89,7 @@ fn start_ssh_server(home: &Path, port: u16) -> Process {
     Process::start("sshd", &program, &arguments, home).unwrap()
 }
 
-/// A cluster with one machine, whose playbook is this one.
+/// A cluster with one machine that deploys with `playbook`.
 async fn start(playbook: &str) -> Site {
     let directory = tempfile::tempdir().unwrap();
     let home = directory.path().to_owned();
@@ -219,7 +221,7 @@ async fn the_failing_task_is_named() {
         "playbook deploy.yaml ended with exit status: 2 at task `wait at the gate`: fatal: ";
     assert!(error.starts_with(expected), "{error}");
 
-    // And when the node asks for one that is not there.
+    // The node names a playbook that does not exist.
     let spec = NodeSpec {
         driver_info: Some(prost_struct([("ansible_deploy_playbook", "../other.yaml")])),
         ..NodeSpec::default()
@@ -246,7 +248,7 @@ async fn the_failing_task_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_conductor_runs_it_again_and_the_last_ones_run_is_over() {
+async fn takeover_reruns_playbook_and_ends_previous_run() {
     let mut site = start(WAIT).await;
     site.play(DeploymentSpec::default()).await;
     site.until_begun(1).await;
@@ -262,7 +264,7 @@ async fn the_next_conductor_runs_it_again_and_the_last_ones_run_is_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_run_of_a_conductor_that_stands_still_is_over() {
+async fn paused_conductors_playbook_is_terminated() {
     let site = start(WAIT).await;
     site.play(DeploymentSpec::default()).await;
     site.until_begun(1).await;
@@ -273,7 +275,7 @@ async fn the_run_of_a_conductor_that_stands_still_is_over() {
     site.until_runs(1).await;
     site.open_gate("");
     site.cluster.until_state(NAME, "active").await.unwrap();
-    // Not before: the node would be handed back to it, and the playbook run once more.
+    // Resuming earlier would return the node to this conductor, and rerun the playbook.
     site.cluster.conductors[owner].resume().unwrap();
     site.cluster.ready(2).await.unwrap();
     site.until_runs(0).await;
@@ -281,7 +283,7 @@ async fn the_run_of_a_conductor_that_stands_still_is_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_aborted_playbook_is_over() {
+async fn abort_terminates_playbook() {
     let site = start(WAIT).await;
     site.play(DeploymentSpec::default()).await;
     site.until_begun(1).await;

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bessemer_testkit::{Cluster, Process, free_port, python, wait_for};
 
-/// Runs each argument as a command line, in one process: starting the client takes longer than a command.
+/// Runs each argument as a command line, in one process: starting the client takes longer than a
+/// command.
 const SHELL: &str = r#"
 import shlex, sys
 from ironicclient.common import utils

@@ -1,7 +1,7 @@
 //! Deploy interface `bootc`: containers from Debian's registry, pulled and run by a real podman.
 //!
-//! No distribution packages `bootc` for Debian, so the container carries a stand-in: it takes the same arguments, and puts
-//! a partition table and what it was told on the disk. That it is a bootable system is not tested here.
+//! Debian does not package `bootc`, so the container has a stub that takes the same arguments, and
+//! writes them and a partition table to the disk. Booting the result is not tested here.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -38,19 +38,19 @@ echo "installed on $device"
 
 const BROKEN: &str = "#!/bin/sh\necho 'the disk is not to my taste'\nexit 3\n";
 
-/// A registry that wants a login, and podman with a storage of its own.
-struct Harbour {
+/// A registry that requires a login, and podman with separate storage.
+struct Fixture {
     registry: Registry,
     home: PathBuf,
     _directory: TempDir,
 }
 
-impl Harbour {
+impl Fixture {
     async fn open() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let home = directory.path().to_owned();
         let shown = home.display();
-        // Sandboxes that cannot raise limits are served, too: no limits, and the runtime that knows every version of cgroups.
+        // For sandboxes: set no ulimits, and use runc, which supports every cgroup version.
         let containers = "[containers]\ndefault_ulimits = []\n[engine]\nruntime = \"runc\"\n";
         std::fs::write(home.join("containers.conf"), containers).unwrap();
         let storage = format!(
@@ -73,7 +73,7 @@ impl Harbour {
         run(Command::new("podman").args(arguments).envs(self.environment()), PODMAN)
     }
 
-    /// Puts a container into the registry whose `bootc` is this script. Answers its digest.
+    /// Pushes a container whose `bootc` is this script, and returns its digest.
     fn put(&self, tag: &str, script: &str) -> String {
         let root = self.home.join("root");
         std::fs::create_dir_all(root.join("bin")).unwrap();
@@ -176,23 +176,23 @@ fn installed(cluster: &Cluster, node: &Node) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_container_that_the_tag_meant_installs_itself() {
-    let harbour = Harbour::open().await;
-    let first = harbour.put("latest", &STAND_IN.replace("WORD", "one"));
-    harbour.put("broken", BROKEN);
-    let (cluster, node) = harbour.cluster(harbour.environment()).await;
+async fn installs_container_resolved_from_tag() {
+    let fixture = Fixture::open().await;
+    let first = fixture.put("latest", &STAND_IN.replace("WORD", "one"));
+    fixture.put("broken", BROKEN);
+    let (cluster, node) = fixture.cluster(fixture.environment()).await;
 
-    let error = failure(&cluster, NAME, harbour.deployment("latest")).await;
+    let error = failure(&cluster, NAME, fixture.deployment("latest")).await;
     assert!(error.contains("401"), "{error}");
 
     set_pull_secret(&cluster, NAME).await;
     // As with Metal3, neither the request nor the node names an interface.
     let detected =
-        DeploymentSpec { deploy_interface: String::new(), ..harbour.deployment("latest") };
+        DeploymentSpec { deploy_interface: String::new(), ..fixture.deployment("latest") };
     cluster.deploy(NAME, detected).await.unwrap();
     let active = cluster.until_state(NAME, "active").await.unwrap();
     let deployment = active.status.unwrap().deployment.unwrap();
-    let reference = format!("{}/ship/os@{first}", harbour.registry.host);
+    let reference = format!("{}/ship/os@{first}", fixture.registry.host);
     assert_eq!(deployment.container.unwrap().reference, reference);
     let report = deployment.install.unwrap();
     assert!(report.log.contains("installing one by install to-disk --wipe"), "{}", report.log);
@@ -205,7 +205,7 @@ async fn the_container_that_the_tag_meant_installs_itself() {
         "--root-size=1280M",
         "--filesystem=ext4",
         "--via-loopback",
-        &format!("--target-imgref={}/ship/os:latest", harbour.registry.host),
+        &format!("--target-imgref={}/ship/os:latest", fixture.registry.host),
         "ssh-ed25519 AAAA captain",
     ] {
         assert!(on_disk.contains(told), "{told} in {on_disk}");
@@ -225,20 +225,20 @@ async fn the_container_that_the_tag_meant_installs_itself() {
     assert!(!events.contains("registry-login") && events.contains("installed on "), "{events}");
 
     // A second machine gets every blob from the cache.
-    let downloads = harbour.registry.blob_downloads();
+    let downloads = fixture.registry.blob_downloads();
     assert_eq!(downloads, 3, "the configuration for its labels, then it and the layer to cache");
     let other = cluster.available_node("second", DISK_BYTES).await.unwrap();
     set_pull_secret(&cluster, "second").await;
     let xfs = Some(BootcOptions { filesystem: "xfs".to_owned(), ..BootcOptions::default() });
-    let deployment = DeploymentSpec { bootc: xfs, ..harbour.deployment("latest") };
+    let deployment = DeploymentSpec { bootc: xfs, ..fixture.deployment("latest") };
     cluster.deploy("second", deployment).await.unwrap();
     cluster.until_state("second", "active").await.unwrap();
     assert!(installed(&cluster, &other).contains("--filesystem=xfs"));
-    assert_eq!(harbour.registry.blob_downloads(), downloads);
+    assert_eq!(fixture.registry.blob_downloads(), downloads);
 
     // The container has no cryptsetup, which is found out before the disk is changed.
     let luks = Some(BootcOptions { tpm2_luks: true, ..BootcOptions::default() });
-    let encrypted = Some(DeploymentSpec { bootc: luks, ..harbour.deployment("latest") });
+    let encrypted = Some(DeploymentSpec { bootc: luks, ..fixture.deployment("latest") });
     cluster
         .client
         .rebuild_node(bessemer_proto::v1::DeployNodeRequest {
@@ -253,8 +253,8 @@ async fn the_container_that_the_tag_meant_installs_itself() {
     assert!(error.contains("bootc_tpm2_luks") && error.contains("cryptsetup"), "{error}");
     assert!(installed(&cluster, &other).contains("--filesystem=xfs"));
 
-    // The tag means another one now.
-    let second = harbour.put("latest", &STAND_IN.replace("WORD", "two"));
+    // Move the tag to another container.
+    let second = fixture.put("latest", &STAND_IN.replace("WORD", "two"));
     assert_ne!(first, second);
     repeat_then_reset(&cluster, &first).await;
     let active = cluster.until_state(NAME, "active").await.unwrap();
@@ -264,34 +264,34 @@ async fn the_container_that_the_tag_meant_installs_itself() {
 
     cluster.client.undeploy_node(verb(NAME)).await.unwrap();
     cluster.until_state(NAME, "available").await.unwrap();
-    let error = failure(&cluster, NAME, harbour.deployment("broken")).await;
+    let error = failure(&cluster, NAME, fixture.deployment("broken")).await;
     assert!(error.contains("the disk is not to my taste") && error.contains("3"), "{error}");
-    let left = harbour.podman(&["ps", "--all", "--quiet"]);
+    let left = fixture.podman(&["ps", "--all", "--quiet"]);
     assert_eq!(left.trim(), "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn container_of_another_architecture_fails_before_the_machine_is_touched() {
-    let harbour = Harbour::open().await;
-    harbour.put("latest", STAND_IN);
-    let (cluster, _) = harbour.cluster(harbour.environment()).await;
+    let fixture = Fixture::open().await;
+    fixture.put("latest", STAND_IN);
+    let (cluster, _) = fixture.cluster(fixture.environment()).await;
     set_pull_secret(&cluster, NAME).await;
     let set = cluster.bessemer(&[1], &["node", "set", NAME, "--property", "cpu_arch=s390x"]);
     assert!(set.unwrap().status.success());
-    let error = failure(&cluster, NAME, harbour.deployment("latest")).await;
+    let error = failure(&cluster, NAME, fixture.deployment("latest")).await;
     assert!(error.contains("and the node is s390x"), "{error}");
     let deployment = cluster.node(NAME).await.unwrap().status.unwrap().deployment.unwrap();
     assert_eq!(deployment.container, None, "the first step has not completed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_podman_it_says_so() {
-    let harbour = Harbour::open().await;
-    harbour.put("latest", STAND_IN);
+async fn reports_missing_podman() {
+    let fixture = Fixture::open().await;
+    fixture.put("latest", STAND_IN);
     let nowhere = ("BESSEMER_AGENT_PODMAN".to_owned(), "/no/such/podman".to_owned());
-    let (cluster, _) = harbour.cluster(vec![nowhere]).await;
+    let (cluster, _) = fixture.cluster(vec![nowhere]).await;
     set_pull_secret(&cluster, NAME).await;
-    let error = failure(&cluster, NAME, harbour.deployment("latest")).await;
+    let error = failure(&cluster, NAME, fixture.deployment("latest")).await;
     assert!(error.contains("needs podman") && error.contains("/no/such/podman"), "{error}");
 }
 

@@ -3,7 +3,7 @@ use std::process::Command;
 
 use bessemer_testkit::binary;
 
-/// Runs it, and shows what it printed if it failed.
+/// Runs the chaos program, and shows its output on failure.
 fn chaos(arguments: &[&str]) {
     // A stuck node must be reported, with its logs, before the test runner's timeout.
     let settle = ["--settle-seconds", "300"];
@@ -18,18 +18,18 @@ fn chaos(arguments: &[&str]) {
 }
 
 #[test]
-fn deployments_survive_whatever_is_killed() {
+fn deployments_survive_killed_processes() {
     chaos(&["--nodes", "8", "--seconds", "30", "--every-seconds", "3"]);
 }
 
 #[test]
-fn deployments_do_not_notice_a_rolling_restart() {
+fn deployments_survive_rolling_restart() {
     chaos(&["--nodes", "8", "--seconds", "5", "--faults", "rolling"]);
 }
 
-/// Every process on a host of its own, in a network namespace; takes root.
+/// Each process runs in its own network namespace. Requires root.
 #[test]
-fn deployments_survive_whatever_is_cut_off() {
+fn deployments_survive_network_faults() {
     let arguments = ["--nodes", "8", "--seconds", "40", "--every-seconds", "3"];
     chaos(&[&arguments[..], &["--faults", "network"]].concat());
 }

@@ -35,7 +35,8 @@ fn incompressible(seed: u8, bytes: usize) -> Vec<u8> {
         .collect()
 }
 
-/// A drive at Nova's default limits: 64 KiB of user data in every version, and five injected files of 10 KiB.
+/// A drive at Nova's default limits: 64 KiB of user data in every version, and five injected files
+/// of 10 KiB.
 fn nova_files() -> BTreeMap<String, Vec<u8>> {
     let mut files = BTreeMap::new();
     let user_data = incompressible(9, 65_535);

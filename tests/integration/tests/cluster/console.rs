@@ -1,4 +1,4 @@
-//! A machine's serial console: from its serial port by its BMC, a conductor and a member to somebody's terminal.
+//! A serial console end to end: serial port, BMC, conductor, member and the user's terminal.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Write};
@@ -20,10 +20,10 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// A chassis that is always on.
 const CHASSIS: &str = "#!/bin/sh\necho \"$3:1\"\n";
 
-/// Somebody's terminal, with a program in it.
+/// A pseudo-terminal with a program attached.
 struct Terminal {
     keyboard: File,
-    /// The program's side, which knows its settings.
+    /// The program's end, from which the terminal settings are read.
     line: File,
     shown: Arc<Mutex<Vec<u8>>>,
     program: Child,
@@ -60,7 +60,7 @@ impl Terminal {
         .unwrap();
     }
 
-    /// Whether the system waits for whole lines, as it does for a shell.
+    /// Whether the terminal is in canonical mode.
     fn reads_lines(&self) -> bool {
         tcgetattr(&self.line).unwrap().local_modes.contains(LocalModes::ICANON | LocalModes::ISIG)
     }
@@ -91,7 +91,7 @@ async fn gets(serial_port: &mut TcpStream, typed: &str) {
     .unwrap();
 }
 
-/// The command lines of those that have a console of this BMC open.
+/// The command lines of the processes that have this BMC's console open.
 fn tools(bmc_port: u16) -> Vec<String> {
     let entries = fs::read_dir("/proc").unwrap().flatten();
     let lines = entries.filter_map(|entry| fs::read(entry.path().join("cmdline")).ok());
@@ -123,7 +123,7 @@ async fn enrol(cluster: &Cluster, bmc: &IpmiSimulator) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_at_a_time_is_at_a_machines_serial_port() {
+async fn console_allows_one_session_at_a_time() {
     let options =
         Options { members: 1, conductors: 1, nats: false, tls: true, ..Options::default() };
     let cluster = Cluster::start(&options).await.unwrap();
@@ -140,7 +140,7 @@ async fn one_at_a_time_is_at_a_machines_serial_port() {
     first.shows("is open").await;
     serial_port.write_all(b"login: ").unwrap();
     first.shows("login: ").await;
-    // Ctrl-C, too, is for the machine.
+    // Ctrl-C is forwarded to the machine too.
     first.keyboard.write_all(b"root\r\x03").unwrap();
     gets(&mut serial_port, "root\r\x03").await;
     assert!(!first.reads_lines());
@@ -153,7 +153,7 @@ async fn one_at_a_time_is_at_a_machines_serial_port() {
     assert!(said.contains("command has had the console of node talkative open"), "{said}");
     assert!(said.contains("--take-over"), "{said}");
 
-    // Whose computer dies leaves the console to others, and so does who comes to the end of their input.
+    // The console is released when its client dies or reaches the end of its input.
     first.program.kill().unwrap();
     wait_for("a console that is free", LIMIT, async || {
         let output = console(&[]).output().unwrap();

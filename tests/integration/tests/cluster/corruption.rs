@@ -1,4 +1,5 @@
-//! Damaged bytes, on the wire and in the cache: refused before they touch a disk, and healed or explained.
+//! Corruption in transit and in the cache is detected before it reaches a disk, and is repaired or
+//! reported.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -42,12 +43,13 @@ async fn a_damaged_cache_heals_itself_from_the_source() {
     assert_holds_image(&cluster, &node);
 }
 
-/// The source is gone as well: the deployment fails and says so, and the half-written disk boots nothing.
+/// The source is lost too: the deployment reports the failure, and the partly written disk is not
+/// bootable.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cache_that_cannot_heal_says_why() {
+async fn reports_unrepairable_cache_corruption() {
     let (cluster, node) = deployed_once().await;
     let source = placed(&cluster);
-    // Everything is prepared and checked; then the pack goes bad under the write, and the source with it.
+    // After preparation, corrupt both the pack and the source during the write.
     cluster.caches[0].proxy.limit_bytes_per_second(8 << 20);
     rebuild(&cluster, &node).await;
     write_begun(&cluster).await;
@@ -61,7 +63,7 @@ async fn a_cache_that_cannot_heal_says_why() {
     assert_no_table(&cluster.disk(&node));
 }
 
-/// A cut write: no partition table from the moment it begins.
+/// The disk has no partition table from the start of a write.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_aborted_write_leaves_no_partition_table() {
     let (cluster, node) = deployed_once().await;
@@ -83,7 +85,8 @@ async fn deployed_once() -> (Cluster, Node) {
 /// The manifest comes before anything is written, and is much smaller than this.
 const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 
-/// Waits until the agent has received something of the image itself, and so has wiped the old tables.
+/// Waits until the agent has received something of the image itself, and so has wiped the old
+/// tables.
 async fn write_begun(cluster: &Cluster) {
     wait_for("begun write", Duration::from_secs(60), async || {
         let status = cluster.node(NAME).await.map_err(|error| error.to_string())?.status.unwrap();
@@ -95,7 +98,7 @@ async fn write_begun(cluster: &Cluster) {
     .unwrap();
 }
 
-/// Begins to put the image on the machine again, all of it.
+/// Starts a rebuild that must write the whole image.
 async fn rebuild(cluster: &Cluster, node: &Node) {
     empty_disk(&cluster.disk(node)).unwrap();
     let request = DeployNodeRequest {

@@ -1,4 +1,5 @@
-//! `bessemer demo` as a stranger runs it: one program, nothing else installed, and a verdict in its exit code.
+//! `bessemer demo` as a new user runs it: one program, no other tools, and the result in its exit
+//! code.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -6,7 +7,7 @@ use std::time::Duration;
 use bessemer_testkit::binary;
 use tokio::process::Command;
 
-/// What the demo may take at most, here in a debug build beside other tests.
+/// The timeout for a debug build that runs beside other tests.
 const LIMIT: Duration = Duration::from_secs(120);
 
 struct Ended {
@@ -16,7 +17,7 @@ struct Ended {
     left_behind: Vec<String>,
 }
 
-/// Runs the demo to its end, with a temporary directory of its own and no tools to lean on.
+/// Runs the demo to completion, in its own temporary directory and without external tools.
 async fn demo(arguments: &[&str]) -> Ended {
     let temporary = tempfile::tempdir().unwrap();
     let output = Command::new(binary("bessemer"))
@@ -58,7 +59,7 @@ async fn the_demo_deploys_checks_and_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn a_demo_that_cannot_work_says_why_and_where_its_log_is() {
+async fn failed_demo_reports_cause_and_log_path() {
     let ended = demo(&["--image", "/nonexistent/disk.qcow2"]).await;
     assert_eq!(ended.status.code(), Some(2), "{}\n{}", ended.out, ended.err);
     assert!(ended.err.contains("/nonexistent/disk.qcow2"), "{}", ended.err);

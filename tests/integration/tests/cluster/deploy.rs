@@ -1,4 +1,4 @@
-//! Four machines at once, and every byte, event and megabyte accounted for.
+//! Four concurrent deployments, with checks of disk contents, events and memory use.
 
 use bessemer_proto::v1::{ConfigDrive, DeploymentSpec, Node};
 use bessemer_testkit::{Cluster, Options, assert_stream_complete, digest_of_prefix, prost_struct};
@@ -7,14 +7,14 @@ use crate::images::{
     IMAGE_BYTES, LARGE_DISK_BYTES, RAW_DIGEST, assert_holds_image, deployment, partitions, tool,
 };
 
-/// Memory that an agent may take, whatever the image.
+/// An agent's memory limit, regardless of the image.
 const AGENT_RSS_BYTES_MAX: u64 = 64 << 20;
 
-/// The manifest travels besides the pack: less than 64 bytes for each MiB of the image.
+/// The manifest is sent in addition to the pack, with under 64 bytes per MiB of image.
 const MANIFEST_BYTES_MAX: u64 = (IMAGE_BYTES >> 20) * 64;
 
-/// Two machines get the image alone, on disks of its size, so that every byte must be the image's. Two get a config drive
-/// beside it on larger disks, for which their partition tables must change.
+/// Two machines get the image alone, on disks of its size, so that every byte must be the image's.
+/// Two get a config drive beside it on larger disks, for which their partition tables must change.
 #[tokio::test(flavor = "multi_thread")]
 async fn four_machines_at_once() {
     let cluster = Cluster::start(&Options::default()).await.unwrap();
@@ -69,7 +69,7 @@ fn with_config_drive(deployment: DeploymentSpec, host_name: &str) -> DeploymentS
     DeploymentSpec { config_drive: Some(config_drive), ..deployment }
 }
 
-/// The last partition is a config drive that others can read.
+/// Checks that the last partition is a config drive that other tools can read.
 pub(crate) fn assert_config_drive(cluster: &Cluster, node: &Node, host_name: &str) {
     let disk = cluster.disk(node);
     let last = partitions(&disk).pop().unwrap();

@@ -1,4 +1,5 @@
-//! The `baremetal` commands, `ironic.conf` settings and Metal3 manifests with which Ironic's users choose a deploy method.
+//! The `baremetal` commands, `ironic.conf` settings and Metal3 manifests with which Ironic's users
+//! choose a deploy method.
 
 use std::fs;
 use std::process::Command;
@@ -30,7 +31,8 @@ fn noise(seed: u32, bytes: usize) -> Vec<u8> {
     states.map(|state| (state >> 24) as u8).take(bytes).collect()
 }
 
-/// Writes `raw.img` and `raw.img.md5sum` to the cluster's directory. Returns the content and its SHA-512.
+/// Writes `raw.img` and `raw.img.md5sum` to the cluster's directory. Returns the content and its
+/// SHA-512.
 fn raw_image(cluster: &Cluster) -> (Vec<u8>, String) {
     let image = with_partition_table(noise(1, 4 << 20));
     fs::write(cluster.home().join("raw.img"), &image).unwrap();
@@ -240,8 +242,8 @@ async fn cleaning_follows_the_sites_erase_priorities_and_the_nodes_switch() {
     }
 }
 
-/// A machine behind a Redfish BMC, and a conductor with a stand-in for the deploy ramdisk. The virtual machine scenarios boot
-/// the real one.
+/// A machine behind a Redfish BMC, and a conductor with a stand-in for the deploy ramdisk. The
+/// virtual machine scenarios boot the real one.
 struct RamdiskSite {
     cluster: Cluster,
     simulator: RedfishSimulator,
@@ -265,7 +267,8 @@ impl RamdiskSite {
         let conductor_config =
             format!("[http]\nlisten = \"{listen}\"\nramdisk_dir = {:?}\n", ramdisk.path());
         let cluster = Cluster::start(&Options { conductor_config, ..options("") }).await.unwrap();
-        // The ramdisk is gzipped, which the cache must not undo, and no size is a multiple of a sector.
+        // The ramdisk is gzipped, which the cache must not undo, and no size is a multiple of a
+        // sector.
         let initramfs = [&[0x1f, 0x8b, 8, 0][..], &noise(4, (5 << 20) + 17)].concat();
         for (name, content) in [
             ("live.kernel", noise(3, 1_300_001)),
@@ -375,7 +378,8 @@ async fn ramdisk_boots_by_virtual_media_with_a_config_drive_in_the_second_slot()
         let meta_data = site.extract(&drive, "/openstack/latest/meta_data.json").await;
         assert!(String::from_utf8(meta_data).unwrap().contains("ssh-ed25519 AAAA"));
 
-        // A BMC reads ranges for as long as the machine runs, even after the cache has dropped the files.
+        // A BMC reads ranges for as long as the machine runs, even after the cache has dropped the
+        // files.
         let whole = download(&iso).await;
         for name in ["live.kernel", "live.initramfs"] {
             assert!(

@@ -1,4 +1,4 @@
-//! Every member and every disk is lost; what a backup holds comes back, and the work goes on.
+//! Restores a cluster from a backup after the loss of all members and their disks.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use crate::members::said;
 /// Ids of the members.
 const MEMBERS: [u64; 3] = [1, 2, 3];
 
-/// What is asked of a member on the way up may take so long.
+/// The timeout of requests to a starting member.
 const UP_LIMIT: Duration = Duration::from_secs(180);
 
-/// What must be the same after the restoration: who drives the node, and its power, may have moved on.
+/// The fields that a restore must preserve. The conductor and the power state may change.
 fn kept(node: &Node) -> impl PartialEq + std::fmt::Debug + use<> {
     let status = node.status.clone().unwrap();
     (node.metadata.clone(), node.spec.clone(), status.provision_state, status.deployment)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_comes_back_from_a_backup_and_goes_on() {
+async fn restores_cluster_from_backup() {
     let options = Options { conductors: 1, nats: false, ..Options::default() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     cluster.available_node("idle", LARGE_DISK_BYTES).await.unwrap();
@@ -72,7 +72,7 @@ async fn a_cluster_comes_back_from_a_backup_and_goes_on() {
     }
 }
 
-/// Makes the first member's directory from the backup, starts all three, and makes voters of the others.
+/// Restores the first member from the backup, starts all three, and promotes the others to voters.
 async fn restore_and_join(cluster: &mut Cluster, file: &str) {
     let directory = cluster.member_directory(1);
     let (directory, address) = (directory.to_str().unwrap(), cluster.member_address(1));

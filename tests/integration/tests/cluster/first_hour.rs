@@ -1,4 +1,5 @@
-//! What a new user does first: `init`, `node import`, and a deployment of a local file that reports in.
+//! What a new user does first: `init`, `node import`, and a deployment of a local file that reports
+//! in.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -186,7 +187,7 @@ async fn a_local_image_is_uploaded_and_the_deployment_ends_when_the_system_repor
     let refused = said(&run(deploy).await.unwrap());
     assert!(refused.contains("--provide cleans the node first"), "{refused}");
 
-    // What cloud-init does with the drive.
+    // Simulate cloud-init.
     let boot = async {
         wait_for("the wait for the boot", LIMIT, async || {
             let waiting = cluster

@@ -1,4 +1,5 @@
-//! A member whose disk is full: it stops and says why, the others go on, and it takes part again once there is room.
+//! A member with a full disk stops with an error, the others continue, and it rejoins once space is
+//! free.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -14,11 +15,11 @@ use uuid::Uuid;
 /// How long a member may take to notice, and to catch up afterwards.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// What one write adds to the log of every member: 32 KiB, of which compression leaves half.
+/// One write adds 32 KiB to every member's log, or half of that after compression.
 const UUIDS_IN_WRITE: usize = 900;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_without_room_stops_with_the_reason_and_comes_back() {
+async fn member_stops_on_full_disk_and_recovers() {
     let options = Options { conductors: 1, nats: false, ..Options::default() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     cluster.enrol("steady", 1 << 20).await.unwrap();
@@ -47,7 +48,7 @@ async fn a_member_without_room_stops_with_the_reason_and_comes_back() {
     let said = member.log();
     assert!(said.contains("No space left on device"), "{said}");
     assert!(said.contains(&*directory.to_string_lossy()), "names the directory: {said}");
-    // Nobody else minds.
+    // The other members are unaffected.
     write(&cluster).await;
 
     disk.make_room();
@@ -58,7 +59,7 @@ async fn a_member_without_room_stops_with_the_reason_and_comes_back() {
     assert!(verified.status.success(), "{verified:?}");
 }
 
-/// Sets something large.
+/// Writes a large value.
 async fn write(cluster: &Cluster) {
     let large: String = (0..UUIDS_IN_WRITE).map(|_| Uuid::new_v4().to_string()).collect();
     let extra = prost_struct([("large", large.as_str())]);
@@ -85,13 +86,13 @@ async fn seen_by(cluster: &Cluster, id: u64) {
     .unwrap();
 }
 
-/// A small file system under a directory. Takes root.
+/// A small file system mounted on a directory. Requires root.
 struct SmallDisk {
     directory: PathBuf,
 }
 
 impl SmallDisk {
-    /// Moves what is in the directory there.
+    /// Mounts the file system, keeping the directory's contents.
     fn under(directory: &Path) -> Self {
         let before = directory.with_extension("before");
         fs::rename(directory, &before).unwrap();
@@ -106,7 +107,6 @@ impl SmallDisk {
         self.directory.join("ballast")
     }
 
-    /// Leaves no room.
     fn fill(&self) {
         let mut ballast = File::create(self.ballast()).unwrap();
         let full = loop {

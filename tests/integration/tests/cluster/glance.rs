@@ -1,4 +1,5 @@
-//! Glance as an image source. The server answers as Keystone 30 and Glance 33 do in `tests/ironic/run-glance`.
+//! Glance as an image source. The server answers as Keystone 30 and Glance 33 do in
+//! `tests/ironic/run-glance`.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -135,7 +136,8 @@ async fn start(directory: &std::path::Path) -> (Cluster, Arc<OpenStack>) {
     (Cluster::start(&options).await.unwrap(), server)
 }
 
-/// Deploys to a new node with the sizes that Nova sends, and returns the number of partitions on its disk.
+/// Deploys to a new node with the sizes that Nova sends, and returns the number of partitions on
+/// its disk.
 async fn deploy(cluster: &Cluster, name: &str, source: &str, more: &str) -> usize {
     cluster.available_node(name, 3 << 30).await.unwrap();
     let set = format!(

@@ -1,4 +1,4 @@
-//! Health checks of rollouts: by a program of the conductor's, and by call-back; asked for as an operator does it.
+//! Rollout health checks by a conductor's program and by callback, through the CLI.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use bessemer_proto::v1::GetRolloutRequest;
 use bessemer_testkit::{Cluster, Options, wait_for};
 
-/// Finds a machine well when it looks for the second time, and one that is called `sick` never.
+/// Passes on a machine's second check, and never for a machine named `sick`.
 const PROGRAM: &str = r#"#!/bin/sh
 echo "$BESSEMER_NODE_NAME $BESSEMER_NODE_MAC_ADDRESSES" >> "$0.log"
 echo "looks at $BESSEMER_NODE_NAME"
@@ -36,7 +36,7 @@ fn bessemer(cluster: &Cluster, line: &str) -> (bool, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_is_run_until_it_finds_the_machine_well_or_the_limit_ends() {
+async fn health_program_retries_until_success_or_timeout() {
     let programs = tempfile::tempdir().unwrap();
     let program = programs.path().join("web-answers");
     std::fs::write(&program, PROGRAM).unwrap();
@@ -72,7 +72,7 @@ async fn until_checking(cluster: &Cluster, node: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_knows_reports_and_silence_is_a_failure() {
+async fn health_callback_reports_result_or_times_out() {
     let cluster = start(["left", "right"], String::new()).await;
     let apply = "rollout apply --deploy-interface noop --health-call-back";
     let weekly = format!("{apply} left right --name weekly --max-failed 100");

@@ -1,4 +1,5 @@
-//! An OpenID Connect provider on loopback: discovery, keys, tokens signed with them, and a page where whoever comes is signed in.
+//! A mock OpenID Connect provider on loopback: discovery, keys, signed tokens, and an authorization
+//! page that signs in every visitor.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -23,22 +24,22 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-/// What it tells, and how often it was asked for its keys.
+/// The provider's state, including the number of key requests.
 #[derive(Debug, Default)]
-struct Told {
+struct ProviderState {
     issuer: String,
     keys: Mutex<Vec<Value>>,
     asked: AtomicUsize,
-    /// The token of whoever comes to its page.
+    /// The token for the next visitor.
     visitor: Mutex<String>,
-    /// What each code was asked for with, and the token that it is good for.
+    /// Each code's authorization request and token.
     codes: Mutex<BTreeMap<String, (Parameters, String)>>,
 }
 
 type Parameters = BTreeMap<String, String>;
 
 pub(crate) struct IdentityProvider {
-    told: Arc<Told>,
+    told: Arc<ProviderState>,
     key: EcdsaKeyPair,
     pki: Pki,
     server: JoinHandle<std::io::Result<()>>,
@@ -46,7 +47,7 @@ pub(crate) struct IdentityProvider {
 }
 
 impl IdentityProvider {
-    /// With an authority of its own.
+    /// Starts the provider with its own CA.
     pub(crate) async fn start() -> Self {
         let home = tempfile::tempdir().unwrap();
         let pki = Pki::init(home.path()).unwrap();
@@ -54,7 +55,7 @@ impl IdentityProvider {
         let files = pki.issue("member", "identity", &["--host", "127.0.0.1"]).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let issuer = format!("https://{}/realms/metal", listener.local_addr().unwrap());
-        let told = Arc::new(Told { issuer, ..Told::default() });
+        let told = Arc::new(ProviderState { issuer, ..ProviderState::default() });
         let router = Router::new()
             .route("/realms/metal/.well-known/openid-configuration", get(discovery))
             .route("/keys", get(keys))
@@ -76,12 +77,12 @@ impl IdentityProvider {
         self.pki.ca_file()
     }
 
-    /// Holds the secret by which the cluster shows that it is `metal`.
+    /// The file with the secret of the client `metal`.
     pub(crate) fn secret_file(&self) -> PathBuf {
         self.home.path().join("client-secret")
     }
 
-    /// A browser that knows its certificate, and follows nothing by itself.
+    /// A client that trusts the provider's certificate and follows no redirects.
     pub(crate) fn browser(&self) -> reqwest::Client {
         let pem = std::fs::read(self.ca_file()).unwrap();
         let authority = reqwest::Certificate::from_pem(&pem).unwrap();
@@ -89,12 +90,12 @@ impl IdentityProvider {
         client.tls_certs_only([authority]).build().unwrap()
     }
 
-    /// How often somebody wanted its keys.
+    /// The number of key requests.
     pub(crate) fn asked(&self) -> usize {
         self.told.asked.load(Ordering::Relaxed)
     }
 
-    /// Signs with a new key from now on, and knows the old one no more.
+    /// Replaces the signing key, and stops publishing the old one.
     pub(crate) fn change_key(&mut self) {
         self.key = new_key();
         let (x, y) = self.key.public_key().as_ref()[1..].split_at(32);
@@ -105,13 +106,12 @@ impl IdentityProvider {
         ];
     }
 
-    /// Is away for good.
     pub(crate) async fn stop(&mut self) {
         self.server.abort();
         assert!((&mut self.server).await.is_err());
     }
 
-    /// The claims of somebody's token for audience `metal`, for the next five minutes.
+    /// A user's claims for audience `metal`, valid for five minutes.
     pub(crate) fn claims(&self, name: &str, groups: &[&str]) -> Value {
         let issued = now();
         json!({"iss": self.issuer(), "aud": ["account", "metal"], "sub": "f:1", "iat": issued,
@@ -131,14 +131,14 @@ impl IdentityProvider {
         token
     }
 
-    /// By its key, whatever the header says.
+    /// Signs with the provider's key, regardless of the header.
     pub(crate) fn signed(&self, header: &Value, claims: &Value) -> String {
         let message = message(header, claims);
         let signature = self.key.sign(&SystemRandom::new(), message.as_bytes()).unwrap();
         format!("{message}.{}", BASE64.encode(signature))
     }
 
-    /// What somebody makes who has no more than its public key, and hopes that it is taken for a secret.
+    /// An algorithm confusion token: HS256 with the public key as the secret.
     pub(crate) fn forged(&self, claims: &Value) -> String {
         let message = message(&json!({"alg": "HS256", "kid": self.key_id()}), claims);
         let secret = hmac::Key::new(hmac::HMAC_SHA256, self.key.public_key().as_ref());
@@ -164,7 +164,7 @@ fn message(header: &Value, claims: &Value) -> String {
     format!("{}.{}", BASE64.encode(header.to_string()), BASE64.encode(claims.to_string()))
 }
 
-async fn discovery(State(told): State<Arc<Told>>) -> String {
+async fn discovery(State(told): State<Arc<ProviderState>>) -> String {
     let base = told.issuer.trim_end_matches("/realms/metal");
     json!({
         "issuer": told.issuer,
@@ -175,13 +175,16 @@ async fn discovery(State(told): State<Arc<Told>>) -> String {
     .to_string()
 }
 
-async fn keys(State(told): State<Arc<Told>>) -> String {
+async fn keys(State(told): State<Arc<ProviderState>>) -> String {
     told.asked.fetch_add(1, Ordering::Relaxed);
     json!({"keys": *told.keys.lock().unwrap()}).to_string()
 }
 
 /// RFC 6749, 4.1.1 and 4.1.2.
-async fn authorize(State(told): State<Arc<Told>>, Query(asked): Query<Parameters>) -> Redirect {
+async fn authorize(
+    State(told): State<Arc<ProviderState>>,
+    Query(asked): Query<Parameters>,
+) -> Redirect {
     let mut codes = told.codes.lock().unwrap();
     let code = format!("code-{}", codes.len());
     let back = format!("{}?code={code}&state={}", asked["redirect_uri"], asked["state"]);
@@ -189,9 +192,9 @@ async fn authorize(State(told): State<Arc<Told>>, Query(asked): Query<Parameters
     Redirect::to(&back)
 }
 
-/// RFC 6749, 4.1.3, with RFC 7636, 4.6. A code is good once.
+/// RFC 6749, 4.1.3, with RFC 7636, 4.6. A code is single-use.
 async fn token(
-    State(told): State<Arc<Told>>,
+    State(told): State<Arc<ProviderState>>,
     headers: HeaderMap,
     Form(shown): Form<Parameters>,
 ) -> (StatusCode, String) {

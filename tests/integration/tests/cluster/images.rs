@@ -18,8 +18,8 @@ pub(crate) const LARGE_DISK_BYTES: u64 = 3 << 30;
 /// The area at both ends of a disk that a GPT takes: LBA 0 to 33, and 33 more at the end.
 const TABLE_BYTES: u64 = 34 * 512;
 
-/// A disk with 128 MiB of files, and the digest of what `qemu-img` converts it to. Each test is a process; the first
-/// one of a run builds it.
+/// A disk with 128 MiB of files, and the digest of what `qemu-img` converts it to. Each test is a
+/// process; the first one of a run builds it.
 static SHARED: LazyLock<(PartitionedImage, String)> = LazyLock::new(|| {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("partitioned-image");
     let lock = fs::File::create(directory.with_extension("lock")).unwrap();
@@ -56,8 +56,8 @@ pub(crate) fn deployment(cluster: &Cluster) -> DeploymentSpec {
     deployment_of(&path, &digest_of_file(&path).unwrap())
 }
 
-/// The disk holds the image, all of it but the partition tables, which are rewritten for a larger disk or a config
-/// drive; the image's own partitions are in the table as they were.
+/// Checks that the disk holds the image and its unchanged partitions. Skips the bytes of the
+/// partition tables, which are rewritten for a larger disk or a config drive.
 pub(crate) fn assert_holds_image(cluster: &Cluster, node: &Node) {
     assert_disk_holds_image(&cluster.disk(node));
 }
@@ -96,13 +96,13 @@ pub(crate) fn partitions(disk: &Path) -> Vec<String> {
         .collect()
 }
 
-/// Both copies of the partition table are whole and in their places.
+/// Checks both copies of the partition table, and their locations.
 pub(crate) fn assert_valid_table(disk: &Path) {
     let said = tool("sgdisk", &["--verify"], disk);
     assert!(said.contains("No problems found"), "{}: {said}", disk.display());
 }
 
-/// No firmware and no kernel finds a partition table on the disk.
+/// Checks that the disk has no partition table.
 pub(crate) fn assert_no_table(disk: &Path) {
     let output =
         Command::new("sfdisk").env("PATH", path()).arg("--dump").arg(disk).output().unwrap();
@@ -115,7 +115,7 @@ pub(crate) fn assert_no_table(disk: &Path) {
     );
 }
 
-/// What a tool says of a disk.
+/// A tool's output for a disk.
 pub(crate) fn tool(name: &str, arguments: &[&str], disk: &Path) -> String {
     let output = Command::new(name).env("PATH", path()).args(arguments).arg(disk).output().unwrap();
     assert!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));

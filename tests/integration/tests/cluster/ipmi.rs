@@ -1,5 +1,5 @@
-//! A machine behind a BMC that speaks IPMI: the conductor switches it with `ipmitool`, and has nothing else of it. Told to boot
-//! from the network, it does what iPXE does with the conductor's script.
+//! A machine behind an IPMI BMC, which the conductor controls only through `ipmitool`. On a network
+//! boot, the machine follows the conductor's script as iPXE would.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,11 +16,11 @@ use crate::refusal::assert_refused;
 const NAME: &str = "behind-a-bmc";
 const ADDRESS: &str = "52:54:00:0b:0c:0d";
 
-/// What the deploy ramdisk's kernel is told.
+/// The deploy ramdisk's kernel command line.
 const CMDLINE: &str = "console=ttyS0,115200 quiet";
 
-/// The machine: what the BMC's simulator calls for its chassis. Switched on with the network as boot device it asks for its
-/// script. With the kernel of the deploy ramdisk it runs an agent, which ends with the power.
+/// The BMC simulator's chassis script. On a network boot it fetches the boot script, and for the
+/// deploy ramdisk it runs an agent until power-off.
 const CHASSIS: &str = r#"#!/bin/sh
 cd "$(dirname "$0")"
 case "$2 $3" in
@@ -52,7 +52,7 @@ struct Site {
     node: Node,
     /// The machine's directory.
     machine: PathBuf,
-    /// Where boot scripts are.
+    /// The base URL of boot scripts.
     boot_url: String,
     _bmc: IpmiSimulator,
     _ramdisk: TempDir,
@@ -89,7 +89,7 @@ impl Site {
         fs::read_to_string(self.machine.join(name)).unwrap()
     }
 
-    /// What somebody is told who asks for a script.
+    /// Fetches a boot script.
     fn script(&self, query: &str) -> String {
         let url = format!("{}/boot.ipxe{query}", self.boot_url);
         let output = Command::new("curl").args(["-sSf", "--globoff", &url]).output().unwrap();
@@ -166,7 +166,8 @@ async fn a_machine_is_deployed_over_ipmi_and_network_boot() {
         " bessemer.served_for_boot=yes console=ttyS1 || goto again"
     );
 
-    // One that comes by the network all the same, be it when it is switched on, and strangers, go on to their disks.
+    // A deployed machine that still boots from the network is sent to its disk, as are unknown
+    // machines.
     let at_disk = site.record("script-at-disk");
     assert!(at_disk.contains("boots from its disk"), "{at_disk}");
     let own = site.script(&format!("?mac={ADDRESS}"));
@@ -215,7 +216,7 @@ async fn a_machine_runs_from_a_kernel_that_it_boots_over_the_network() {
         "http://images.example/live.vmlinuz initrd=initrd root=live:net rd.neednet || goto again";
     assert_eq!(site.record("kernels.log").lines().last(), Some(told));
 
-    // It boots it again, until it is taken off.
+    // The machine boots the same ramdisk until it is undeployed.
     let script = site.script(&format!("?mac={ADDRESS}"));
     assert!(script.contains("initrd --name initrd http://images.example/live.initrd"), "{script}");
     cluster.client.undeploy_node(verb(NAME)).await.unwrap();

@@ -1,4 +1,4 @@
-//! Ironic's REST API on a whole cluster, by the clients that Ironic has: the `baremetal` command and openstacksdk.
+//! Ironic's REST API on a whole cluster, through the `baremetal` command and openstacksdk.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,16 +10,17 @@ use uuid::Uuid;
 
 use crate::images::{LARGE_DISK_BYTES, assert_holds_image, placed};
 
-/// It brings openstacksdk along.
+/// Also installs openstacksdk.
 const CLIENT: &str = "python-ironicclient==6.3.0";
 
-/// Runs a script, by its path from the top of the repository. Some are told the API, others find it in their environment.
+/// Runs a script, by its path from the repository root. It gets the API's URL as an argument or
+/// from the environment.
 async fn script(cluster: &Cluster, path: &'static str, arguments: Vec<String>, deployment: &Value) {
     let (url, deployment) = (cluster.rest_url(1).unwrap(), deployment.to_string());
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path);
     let run = move || {
         let mut command = Command::new(python(env!("CARGO_TARGET_TMPDIR").as_ref(), CLIENT));
-        // The client keeps the version that it agreed on with a server in its user's home.
+        // The client caches the negotiated microversion in the home directory.
         let cache = tempfile::tempdir().unwrap();
         command.env("XDG_CACHE_HOME", cache.path()).env("HOME", cache.path());
         if path.starts_with("docs") {
@@ -49,7 +50,7 @@ fn deployment(cluster: &Cluster, name: &str, machine: Uuid, number: u8) -> Value
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_of_ironic_do_what_they_always_did() {
+async fn ironic_clients_work_unchanged() {
     let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let by_command = deployment(&cluster, "by-command", Uuid::new_v4(), 1);

@@ -1,4 +1,4 @@
-//! Block devices, as the disks of machines are.
+//! Loop devices as machines' disks.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -18,7 +18,7 @@ impl LoopDevice {
         Self(run(&mut losetup, "run the tests as root").trim().into())
     }
 
-    /// Enrols a simulated machine that has one as its disk, and makes it available.
+    /// Enrolls a simulated machine with a loop device as its disk, and makes it available.
     pub(crate) async fn machine(cluster: &Cluster, name: &str, bytes: u64) -> (Self, Node) {
         let file = cluster.home().join(format!("{name}.img"));
         fs::File::create(&file).unwrap().set_len(bytes).unwrap();
@@ -26,7 +26,7 @@ impl LoopDevice {
         let node = cluster.enrol(name, bytes).await.unwrap();
         let disk = cluster.disk(&node);
         fs::create_dir_all(disk.parent().unwrap()).unwrap();
-        // In one step: the machine may be looked at already, and would make itself a disk.
+        // Replace it atomically: the simulator may be running, and would create a missing disk.
         let link = disk.with_extension("link");
         symlink(&device.0, &link).unwrap();
         fs::rename(link, disk).unwrap();
@@ -37,7 +37,7 @@ impl LoopDevice {
 
 impl Drop for LoopDevice {
     fn drop(&mut self) {
-        // Nothing else can be done about one that stays.
+        // Best effort.
         Command::new("losetup").arg("--detach").arg(&self.0).status().ok();
     }
 }

@@ -1,4 +1,5 @@
-//! The main job on real processes: deployed, killed in the middle, refused, damaged, restarted.
+//! End-to-end tests on real processes: deployments, crashes, invalid input, corruption and
+//! restarts.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

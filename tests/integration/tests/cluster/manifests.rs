@@ -1,5 +1,5 @@
-//! `bessemer apply` with the three manifests that Metal3 documents: hosts behind Redfish BMCs get an operating system, and a second
-//! time nothing happens.
+//! `bessemer apply` with the three manifests that Metal3 documents. It deploys hosts behind Redfish
+//! BMCs, and is idempotent.
 
 use std::fs;
 use std::path::Path;
@@ -117,7 +117,7 @@ async fn site_with_ramdisk(dir: &Path) -> Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metal3s_manifests_deploy_hosts_and_applied_again_they_change_nothing() {
+async fn apply_deploys_metal3_manifests_idempotently() {
     let ramdisk = tempfile::tempdir().unwrap();
     let site = site_with_ramdisk(ramdisk.path()).await;
     let cluster = &site.cluster;

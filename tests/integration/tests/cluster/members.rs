@@ -13,10 +13,10 @@ use uuid::Uuid;
 
 use crate::images::{LARGE_DISK_BYTES, assert_holds_image, deployment};
 
-/// A process that is told to go ends within this time.
+/// The timeout for a process to exit.
 const END_LIMIT: Duration = Duration::from_secs(120);
 
-/// Creates nodes one after the other until told to stop. None may fail.
+/// Creates nodes in sequence until stopped. No request may fail.
 struct Load {
     stop: Arc<AtomicBool>,
     creating: JoinHandle<usize>,
@@ -44,14 +44,14 @@ impl Load {
         Self { stop, creating }
     }
 
-    /// How many were created.
+    /// Returns the number of nodes created.
     async fn stop(self) -> usize {
         self.stop.store(true, Ordering::Relaxed);
         self.creating.await.unwrap()
     }
 }
 
-/// What a command said; it must have succeeded.
+/// The output of a command that must have succeeded.
 pub(crate) fn said(output: &Output) -> String {
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     assert!(output.status.success(), "{}{}", text(&output.stdout), text(&output.stderr));
@@ -68,7 +68,7 @@ async fn a_member_is_replaced_and_the_leader_killed_under_load() {
 
     let new = cluster.start_new_member().unwrap();
     let address = cluster.member_address(new);
-    // Asked of whoever is there: a follower passes it on.
+    // Any member accepts the request, because followers forward it.
     for asked in [[2], [3]] {
         let output = cluster.bessemer(&asked, &["cluster", "add", "4", &address]).unwrap();
         assert!(said(&output).contains("learner"), "{output:?}");
@@ -97,7 +97,7 @@ async fn a_member_is_replaced_and_the_leader_killed_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_that_cannot_be_is_refused_with_exit_code_2() {
+async fn invalid_membership_change_exits_with_code_2() {
     let options = Options { conductors: 0, nats: false, ..Options::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let address = cluster.member_address(2);

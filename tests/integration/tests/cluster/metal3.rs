@@ -1,4 +1,5 @@
-//! The requests of Metal3's baremetal-operator and of other Ironic clients, against a conductor and a Redfish BMC.
+//! The requests of Metal3's baremetal-operator and of other Ironic clients, against a conductor and
+//! a Redfish BMC.
 
 use bessemer_testkit::redfish::RedfishSimulator;
 use bessemer_testkit::{Cluster, Options};

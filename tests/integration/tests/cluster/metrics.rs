@@ -1,4 +1,4 @@
-//! What monitoring is told is what is documented, and what the alerts and the Grafana dashboard use.
+//! The served metrics match the documentation, the alerts and the Grafana dashboard.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
-/// How long a process may take to tell the truth about itself.
+/// The timeout for a process's metrics and health to reflect a change.
 const LIMIT: Duration = Duration::from_secs(120);
 
 fn read(path: &str) -> String {
@@ -58,7 +58,7 @@ async fn get(url: &str) -> Result<(u16, String), String> {
 }
 
 #[test]
-fn alerts_and_the_grafana_dashboard_use_metrics_that_there_are() {
+fn alerts_and_grafana_dashboard_use_documented_metrics() {
     let documented = documented();
     for file in ["alerts.yaml", "grafana-dashboard.json"] {
         let used = named(&read(&format!("deploy/observability/{file}")));
@@ -69,7 +69,7 @@ fn alerts_and_the_grafana_dashboard_use_metrics_that_there_are() {
 }
 
 #[tokio::test]
-async fn what_is_served_is_what_is_documented() -> anyhow::Result<()> {
+async fn served_metrics_match_documentation() -> anyhow::Result<()> {
     let options = Options { conductors: 1, ..Options::default() };
     let mut cluster = Cluster::start(&options).await?;
     let content = with_partition_table(vec![7; 1 << 20]);
@@ -88,7 +88,7 @@ async fn what_is_served_is_what_is_documented() -> anyhow::Result<()> {
         assert!(metrics.ends_with("# EOF\n"), "{metrics}");
         all.extend(served(&metrics));
     }
-    // Here nobody is asked who they are, nor has a certificate; the tests of TLS look at those.
+    // This cluster has no authentication or certificates; the TLS tests cover those metrics.
     let is_of_tls = |name: &String| {
         ["_access_refused_total", "_certificate_expires_timestamp_seconds"]
             .iter()
@@ -125,7 +125,7 @@ async fn what_is_served_is_what_is_documented() -> anyhow::Result<()> {
         assert!(metrics.contains(line), "{line} is not in\n{metrics}");
     }
 
-    // Without a majority nobody leads, and who is asked says so; a conductor without a leader has no lease.
+    // Without a quorum the member is not ready, and the conductor loses its lease.
     cluster.members.truncate(1);
     for (process, reasons) in [
         ("api-1", ["no leader is known", "too few of the other voters answer"]),
@@ -143,7 +143,7 @@ async fn what_is_served_is_what_is_documented() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A Prometheus that watches a cluster by the alert rules that operators are given, but waits a second where those wait minutes.
+/// A Prometheus with the shipped alert rules, their delays shortened from minutes to a second.
 struct Prometheus {
     _process: Process,
     url: String,
@@ -224,7 +224,7 @@ async fn alerts_fire_when_a_conductor_is_killed_and_when_a_node_is_stuck() -> an
     })
     .await?;
 
-    // Nobody ends the hold, and half of its time is soon over.
+    // The hold is never released, so it soon passes half of its timeout.
     let hold =
         RequestedStep { step: "hold".to_owned(), limit_seconds: 60, ..RequestedStep::default() };
     let clean = CleanNodeRequest {

@@ -6,7 +6,8 @@ use std::time::Duration;
 use async_nats::ConnectOptions;
 use bessemer_testkit::{Cluster, Options, Process, free_port, wait_for};
 
-/// `server` is the server's `authorization` block. In `conductor`, `SECRET` stands for a file with the secret.
+/// `server` is the server's `authorization` block. In `conductor`, `SECRET` stands for a file with
+/// the secret.
 async fn assert_publishes(server: &str, conductor: &str, secret: &str, subscriber: ConnectOptions) {
     let home = tempfile::tempdir().unwrap();
     let (address, path) = (format!("127.0.0.1:{}", free_port()), home.path().display());

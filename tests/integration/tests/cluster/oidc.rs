@@ -1,4 +1,4 @@
-//! People who come with a token of an identity provider: by gRPC, by Ironic's REST API and to the dashboard.
+//! OpenID Connect tokens over gRPC, in Ironic's REST API and in the dashboard.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ async fn start(provider: &IdentityProvider) -> Cluster {
     Cluster::start(&Options { member_config, conductors: 1, ..alone() }).await.unwrap()
 }
 
-/// What Ironic's REST API says to who shows a token.
+/// The REST API's response to a request with this token.
 async fn answer(cluster: &Cluster, token: &str) -> (StatusCode, Option<String>, String) {
     let url = format!("{}/v1/nodes", cluster.rest_url(1).unwrap());
     let request = browser(&nobody(cluster)).get(url).header("x-auth-token", token);
@@ -32,7 +32,7 @@ async fn answer(cluster: &Cluster, token: &str) -> (StatusCode, Option<String>, 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_of_the_provider_opens_every_face() {
+async fn provider_token_works_on_every_front_end() {
     let mut provider = IdentityProvider::start().await;
     let cluster = start(&provider).await;
     let ann = provider.token(&provider.claims("ann", &["staff", "admins"]));
@@ -51,7 +51,7 @@ async fn a_token_of_the_provider_opens_every_face() {
     let page = http.get(format!("{url}/cluster")).header("cookie", cookie).send().await.unwrap();
     assert_eq!(page.status(), 200);
 
-    // Who has a project sees its nodes, and it has none.
+    // A project-scoped user sees only the project's nodes, of which there are none.
     let mut bob = provider.claims("bob", &["metal"]);
     bob["team"] = json!("team-a");
     let bob = provider.token(&bob);
@@ -60,7 +60,7 @@ async fn a_token_of_the_provider_opens_every_face() {
     let (status, _, text) = answer(&cluster, &bob).await;
     assert_eq!((status, text.as_str()), (StatusCode::OK, r#"{"nodes":[]}"#));
 
-    // A new key is asked for when a token names it, and old ones are good for nothing.
+    // An unknown key id refreshes the keys, which invalidates the old ones.
     provider.change_key();
     let renewed = provider.token(&provider.claims("ann", &["admins"]));
     wait_for("a token with a new key", PATIENCE, async || match answer(&cluster, &renewed).await {
@@ -71,14 +71,14 @@ async fn a_token_of_the_provider_opens_every_face() {
     .unwrap();
     assert_ne!(answer(&cluster, &ann).await.0, 200);
 
-    // The provider is not needed for keys that are known.
+    // Cached keys work without the provider.
     provider.stop().await;
     let later = provider.token(&provider.claims("ann", &["admins"]));
     assert_eq!(answer(&cluster, &later).await.0, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_provider_did_not_sign_for_us_and_for_now_is_refused() {
+async fn rejects_token_with_wrong_signature_audience_or_time() {
     let provider = IdentityProvider::start().await;
     let cluster = start(&provider).await;
     let good = provider.claims("ann", &["admins"]);
@@ -106,7 +106,7 @@ async fn what_the_provider_did_not_sign_for_us_and_for_now_is_refused() {
         assert!(status == 401 && text.contains(reason), "{reason}: {status} {text}");
     }
 
-    // Whoever goes on guessing is told to wait, and neither that nor tokens with keys of their own make the provider busy.
+    // Repeated guesses are rate-limited, and unknown key ids do not flood the provider.
     let asked = provider.asked();
     let mut last = None;
     for number in 0..50 {
@@ -138,7 +138,7 @@ async fn a_browser_signs_in_at_the_provider() {
     let back = location(&there.get(location(&left)).send().await.unwrap());
     assert!(back.starts_with(&format!("{url}/sign-in/provider/back?code=")), "{back}");
 
-    // The code of somebody else's way, sent to this browser, signs nobody in; nor does one without any way.
+    // A code is rejected with another flow's cookie, and without a cookie.
     let other = cookies(&here.get(&leave).send().await.unwrap());
     for cookies in [other.as_str(), ""] {
         let strayed = here.get(&back).header("cookie", cookies).send().await.unwrap();
@@ -155,7 +155,7 @@ async fn a_browser_signs_in_at_the_provider() {
         here.get(format!("{url}/cluster")).header("cookie", &signed_in).send().await.unwrap();
     assert_eq!(page.status(), 200);
 
-    // A code is good once, and the provider's reason is told.
+    // A code is single-use, and the provider's error is shown.
     let again = here.get(&back).header("cookie", &away).send().await.unwrap();
     let (status, text) = (again.status(), again.text().await.unwrap());
     assert!(status == 502 && text.contains("gave no token: invalid_grant"), "{status} {text}");
@@ -167,7 +167,7 @@ async fn a_browser_signs_in_at_the_provider() {
     assert_eq!(replayed.status(), 502);
     assert!(replayed.text().await.unwrap().contains("`nonce`"));
 
-    // Who is let in there and has no role here is told so, instead of being sent round and round.
+    // A user without a role gets an error instead of a redirect loop.
     let left = here.get(&leave).send().await.unwrap();
     provider.expect_visitor(provider.claims("bob", &["strangers"]), &location(&left));
     let back = location(&there.get(location(&left)).send().await.unwrap());
@@ -175,7 +175,7 @@ async fn a_browser_signs_in_at_the_provider() {
     let (status, text) = (refused.status(), refused.text().await.unwrap());
     assert!(status == 401 && text.contains("`bob` is in no group that has a role here"), "{text}");
 
-    // Whose token has expired is sent for a new one, and comes back to the same page.
+    // A user with an expired token is sent to renew it, and returns to the same page.
     let mut old = provider.claims("ann", &["admins"]);
     old["exp"] = json!(now() - 60);
     let old = format!("__Host-bessemer-token={}", provider.token(&old));
@@ -187,7 +187,7 @@ fn location(answer: &Response) -> String {
     answer.headers()["location"].to_str().unwrap().to_owned()
 }
 
-/// What a browser keeps of an answer, as it shows it with the next request.
+/// A response's cookies, as the `Cookie` header of the next request.
 fn cookies(answer: &Response) -> String {
     let set = answer.headers().get_all("set-cookie").iter().map(|it| it.to_str().unwrap());
     let pairs: Vec<_> = set.filter_map(|it| it.split(';').next()).collect();

@@ -1,4 +1,4 @@
-//! An image of one file system, by the whole way from the request to a disk that boots.
+//! A partition image, from the request to a bootable disk.
 
 use bessemer_proto::v1::{ConfigDrive, DeploymentSpec, ImageSpec, PartitionLayout};
 use bessemer_testkit::{
@@ -21,7 +21,7 @@ fn partition_image(cluster: &Cluster, partitions: PartitionLayout) -> Deployment
 async fn a_file_system_is_deployed_with_swap_and_a_config_drive() {
     let cluster =
         Cluster::start(&Options { members: 1, nats: false, ..Options::default() }).await.unwrap();
-    // As large as disks are: `mkfs.fat` looks at the whole one.
+    // A realistic size, because `mkfs.fat` considers the whole disk.
     let (_device, node) = LoopDevice::machine(&cluster, "divided", 64 << 30).await;
     let layout = PartitionLayout { swap_mb: 128, ephemeral_gb: 1, ..PartitionLayout::default() };
     let config_drive = ConfigDrive {

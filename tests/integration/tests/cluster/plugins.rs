@@ -1,5 +1,5 @@
-//! Steps of the agent's plug-ins: done, done once whatever dies, refused before anything is written, stopped with all that
-//! they started.
+//! The agent's plug-in steps: execution, recovery after a crash, validation before any write, and
+//! termination with their child processes.
 
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ const DISK_BYTES: u64 = 64 << 20;
 
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// Writes a line to `log` when it begins, then waits for the file `gate`, with a process of its own beside it.
+/// Logs its start to `log`, spawns a child process, and waits for the file `gate`.
 const WAITING_PLUGIN: &str = r#"#!/bin/sh
 text() { printf '%s\n' "$input" | sed -n 's/.*"'"$1"'":"\([^"]*\)".*/\1/p'; }
 case $1 in
@@ -86,7 +86,7 @@ fn by_steps(steps: Vec<RequestedStep>) -> DeploymentSpec {
     }
 }
 
-/// What each beginning of a step said.
+/// The log line of each start of a step.
 fn beginnings(cluster: &Cluster) -> Vec<String> {
     let log = std::fs::read_to_string(log(cluster)).unwrap_or_default();
     log.lines().map(str::to_owned).collect()
@@ -101,7 +101,7 @@ async fn until_begun(cluster: &Cluster, times: usize) {
     .unwrap();
 }
 
-/// A machine that does one step and is in the middle of it.
+/// A machine on which `step` is running.
 async fn in_the_middle_of(step: &str) -> (Cluster, Node) {
     let cluster = start().await;
     let node = cluster.available_node(NAME, DISK_BYTES).await.unwrap();
@@ -184,7 +184,7 @@ async fn the_documented_plugin_deploys_a_machine_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_step_among_those_of_direct_is_done_once_though_its_conductor_dies() {
+async fn step_in_direct_deployment_runs_once_across_conductor_crash() {
     let mut cluster = start().await;
     let node = cluster.available_node(NAME, LARGE_DISK_BYTES).await.unwrap();
     let spec = DeploymentSpec {
@@ -214,11 +214,11 @@ async fn a_step_among_those_of_direct_is_done_once_though_its_conductor_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_agent_does_not_offer_fails_before_anything_is_written() {
+async fn unknown_step_fails_before_anything_is_written() {
     let cluster = start().await;
     install(&cluster, "broken", "#!/bin/sh\nexit 3\n");
     let node = cluster.available_node(NAME, LARGE_DISK_BYTES).await.unwrap();
-    // Where the image would be, and where cleaning erases nothing.
+    // A region that the image would cover, and that cleaning does not erase.
     let disk = std::fs::File::options().read(true).write(true).open(cluster.disk(&node)).unwrap();
     let mut found = vec![0xa5; 32 << 20];
     disk.write_all_at(&found, 16 << 20).unwrap();
@@ -248,7 +248,7 @@ async fn what_the_agent_does_not_offer_fails_before_anything_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_aborted_step_is_stopped_with_all_that_it_started() {
+async fn abort_terminates_step_and_its_children() {
     let (cluster, _) = in_the_middle_of("again").await;
     cluster.client.abort_node(verb(NAME)).await.unwrap();
     let aborted = cluster.until_state(NAME, "deploy failed").await.unwrap();
@@ -273,7 +273,7 @@ async fn a_step_over_its_limit_fails_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_machine_that_dies_repeats_only_what_may_be_repeated() {
+async fn machine_crash_repeats_only_repeatable_steps() {
     let (cluster, node) = in_the_middle_of("once").await;
     cluster.agent_of(&node).unwrap().kill().unwrap();
     let failed = cluster.until_state(NAME, "deploy failed").await.unwrap();
@@ -297,7 +297,7 @@ async fn a_machine_that_dies_repeats_only_what_may_be_repeated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_step_says_what_it_said_and_a_cleaning_does_steps_too() {
+async fn failed_step_reports_output_and_cleaning_runs_plugin_steps() {
     let (cluster, _) = in_the_middle_of("once").await;
     std::fs::write(gate(&cluster), "the card is too hot\n").unwrap();
     let failed = cluster.until_state(NAME, "deploy failed").await.unwrap();

@@ -1,4 +1,4 @@
-//! The recorded power of a machine at rest follows its BMC.
+//! An idle machine's recorded power state follows its BMC.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use serde_json::json;
 const CONFIG: &str =
     "[power_sync]\ninterval_seconds = 1\ntries = 2\nrecovery_seconds = 1\nforce = false\n";
 
-/// How long something may take to be seen that is looked for every second.
+/// The timeout for detecting a change; the BMC is polled every second.
 const LIMIT: Duration = Duration::from_secs(60);
 
 pub(crate) async fn until(
@@ -46,7 +46,7 @@ pub(crate) async fn managed(cluster: &Cluster, bmc: &RedfishBmc) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_switched_outside_is_recorded_and_a_silent_bmc_is_a_fault_while_it_lasts() {
+async fn records_external_power_changes_and_faults_while_bmc_is_unreachable() {
     let options = Options {
         members: 1,
         conductors: 1,
@@ -62,7 +62,7 @@ async fn what_is_switched_outside_is_recorded_and_a_silent_bmc_is_a_fault_while_
     };
     let looks = || bmc.service().requests.iter().filter(|line| line.ends_with(SYSTEM)).count();
 
-    // Nothing enters history while nothing changes.
+    // Polls without a change produce no events.
     let (before, looked) = (revision(&cluster).await, looks());
     wait_for("more looks", LIMIT, async || {
         let new = looks() - looked;

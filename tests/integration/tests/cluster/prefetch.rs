@@ -1,4 +1,4 @@
-//! An image ahead of the deployments, in all places that machines read from.
+//! Prefetching an image to all caches.
 
 use bessemer_proto::v1::GetImageRequest;
 use bessemer_testkit::{Cluster, Options};
@@ -6,7 +6,7 @@ use bessemer_testkit::{Cluster, Options};
 use crate::images::placed;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_prefetched_image_is_in_every_cache_or_the_command_says_which_one_fails() {
+async fn prefetch_fills_every_cache_or_names_the_failed_one() {
     let options =
         Options { members: 1, conductors: 1, caches: 2, nats: false, ..Options::default() };
     let mut cluster = Cluster::start(&options).await.unwrap();

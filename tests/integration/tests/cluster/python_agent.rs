@@ -1,5 +1,5 @@
-//! A deploy ramdisk of Ironic's: the real ironic-python-agent, from PyPI, inspects and writes an image under our conductor. It is kept to two loop
-//! devices by a hardware manager of its own.
+//! The real ironic-python-agent, from PyPI, inspects and deploys under our conductor. A custom
+//! hardware manager confines it to two loop devices.
 
 use std::fs;
 use std::io::Write;
@@ -24,7 +24,7 @@ use crate::safety::has_data;
 const AGENT: &str = "ironic-python-agent==13.0.0";
 const ADDRESS: &str = "52:54:00:00:04:01";
 
-/// Without it the agent would take this computer's disks for the machine's.
+/// Keeps the agent away from the test host's own disks.
 const ONE_DISK: &str = r#"
 """Keeps ironic-python-agent to the disks and the interface that it is told."""
 import os

@@ -1,4 +1,5 @@
-//! Deploy interface `ramdisk`: a machine runs from an ISO, whichever conductor boots it, and its disk is left alone.
+//! Deploy interface `ramdisk`: a machine runs from an ISO, whichever conductor boots it, and its
+//! disk is left alone.
 
 use std::process::Command;
 
@@ -39,7 +40,7 @@ fn record(cluster: &Cluster, node: &Node, name: &str) -> String {
 async fn a_machine_runs_from_an_iso_and_its_disk_is_left_alone() {
     let (mut cluster, node) = start().await;
     cluster.deploy(NAME, from_iso()).await.unwrap();
-    // Whoever is at it: the other one goes on.
+    // The other conductor takes over if this one owned the node.
     cluster.conductors[0].kill();
     let active = cluster.until_state(NAME, "active").await.unwrap().status.unwrap();
     let held = active.deployment.unwrap().spec.unwrap();
@@ -59,7 +60,7 @@ async fn a_machine_runs_from_an_iso_and_its_disk_is_left_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_ramdisk_cannot_use_is_refused_by_name() {
+async fn rejects_unsupported_ramdisk_fields_by_name() {
     let (cluster, _) = start().await;
     let image = deployment(&cluster).image;
     let kernel = || DeploymentSpec {
@@ -95,7 +96,7 @@ async fn what_a_ramdisk_cannot_use_is_refused_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_config_drive_is_beside_the_iso_and_served_in_parts_too() {
+async fn attaches_config_drive_beside_iso_and_serves_ranges() {
     let (cluster, node) = start().await;
     let config_drive = ConfigDrive {
         meta_data: Some(prost_struct([("hostname", "runs-from-memory")])),

@@ -1,4 +1,5 @@
-//! A cluster with machines behind Redfish BMCs. A machine that boots its virtual CD or the network runs an agent.
+//! A cluster with machines behind Redfish BMCs. A machine that boots its virtual CD or the network
+//! runs an agent.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -55,7 +56,8 @@ impl Site {
         &self.simulator.bmcs()[machine]
     }
 
-    /// A file of a machine. Each `*.img` is a disk, the first being `a.img`; `uuid` holds the firmware's UUID.
+    /// A file of a machine. Each `*.img` is a disk, the first being `a.img`; `uuid` holds the
+    /// firmware's UUID.
     pub(crate) fn file(&self, machine: usize, name: &str) -> PathBuf {
         home(&self.cluster, machine).join(name)
     }
@@ -73,7 +75,7 @@ impl Site {
         said(&output)
     }
 
-    /// Runs a command that must fail and say each of `parts`.
+    /// Runs a command that must fail and print each of `parts`.
     pub(crate) async fn fails(&self, arguments: &str, parts: &[&str]) {
         let output = self.run(arguments).await;
         let said = said(&output);

@@ -1,4 +1,4 @@
-//! Wrong input: each is refused with the field and the value named, and nothing has changed.
+//! Invalid input changes nothing, and its error names the field and the value.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::images::{IMAGE_BYTES, LARGE_DISK_BYTES, placed};
 
 const NAME: &str = "refuser";
 
-/// What the API says without asking anybody: nothing is appended.
+/// Requests that fail the API's own validation append nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_api_refuses_before_anything_is_appended() {
     let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
@@ -108,7 +108,7 @@ async fn a_replayed_command_id_has_the_first_outcome() {
     let first = cluster.client.set_node_maintenance(request.clone()).await.unwrap();
     let again = cluster.client.set_node_maintenance(request.clone()).await.unwrap();
     assert_eq!(first, again);
-    // A refusal is an outcome as well, and stays one when the state would allow it by now.
+    // A rejection is replayed too, even if the state would now allow the request.
     let refused = DeployNodeRequest {
         command_id: Uuid::new_v4().to_string(),
         node: NAME.to_owned(),
@@ -125,7 +125,7 @@ async fn a_replayed_command_id_has_the_first_outcome() {
 
 const SMALL_DISK_BYTES: u64 = 16 << 20;
 
-/// What only the image itself shows: the deployment fails before the machine is touched, and the cache keeps nothing.
+/// A defect in the image fails the deployment before the machine is touched, and nothing is cached.
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_images_fail_before_the_machine_is_touched() {
     let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };

@@ -19,7 +19,7 @@ const LOGINS: &str = "me:$2b$05$abcdefghijklmnopqrstuuQDoL5Sa/TtfS/XN4AY/jgq.HBb
 /// `me:word` in base64.
 pub(crate) const PULL_SECRET: &str = "bWU6d29yZA==";
 
-/// A registry that wants a login.
+/// A registry that requires a login.
 pub(crate) struct Registry {
     pub(crate) host: String,
     log: PathBuf,
@@ -61,7 +61,7 @@ impl Registry {
         Options { nats: false, members: 1, conductors: 1, cache_config, ..Options::default() }
     }
 
-    /// Stores a blob, and answers what describes it.
+    /// Stores a blob, and returns its descriptor.
     async fn put_blob(&self, content: &[u8]) -> Value {
         let uploads = format!("http://{}/v2/os/blobs/uploads/", self.host);
         let begun = send(reqwest::Client::new().post(uploads)).await;
@@ -71,7 +71,7 @@ impl Registry {
         descriptor("application/octet-stream", content)
     }
 
-    /// Stores a `manifest` or an `index`, and answers what describes it.
+    /// Stores a `manifest` or an `index`, and returns its descriptor.
     async fn put_document(&self, tag: &str, kind: &str, mut document: Value) -> Value {
         let media_type = format!("application/vnd.oci.image.{kind}.v1+json");
         (document["schemaVersion"], document["mediaType"]) = (json!(2), json!(media_type));
@@ -95,7 +95,7 @@ fn descriptor(media_type: &str, content: &[u8]) -> Value {
     json!({"mediaType": media_type, "digest": digest, "size": content.len()})
 }
 
-/// Why a deployment fails.
+/// The error of a deployment that must fail.
 pub(crate) async fn failure(cluster: &Cluster, name: &str, deployment: DeploymentSpec) -> String {
     cluster.deploy(name, deployment).await.unwrap();
     let node = wait_for("failed deployment", Duration::from_secs(120), async || {
@@ -143,7 +143,7 @@ async fn each_node_gets_the_disk_for_its_architecture_by_its_own_pull_secret() {
         assert_eq!(digest_of_prefix(&cluster.disk(&node), 1 << 20).unwrap(), sha256(disk));
     }
 
-    // Although the cache has its image by now.
+    // A node without the login fails, although the image is cached.
     cluster.available_node("stranger", 64 << 20).await.unwrap();
     set("stranger", "--property", "cpu_arch=x86_64".to_owned());
     let error = failure(&cluster, "stranger", deployment).await;

@@ -1,4 +1,4 @@
-//! All members end at once and come back from their disks.
+//! All members stop at once, and recover from their disks.
 
 use std::time::Duration;
 
@@ -6,13 +6,13 @@ use bessemer_proto::v1::GetStatusRequest;
 use bessemer_testkit::{Cluster, Options, Process, binary, settled_history, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_state_is_what_it_was() {
+async fn restart_preserves_state() {
     let options = Options { conductors: 1, nats: false, ..Options::default() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     for name in ["a", "b", "c"] {
         cluster.available_node(name, 64 << 20).await.unwrap();
     }
-    // A conductor would go on making history.
+    // A running conductor would add events.
     cluster.conductors[0].kill();
     wait_for("lost conductor", Duration::from_secs(120), async || {
         let events = cluster.events("").await.map_err(|error| error.to_string())?;
@@ -45,7 +45,7 @@ async fn the_state_is_what_it_was() {
     assert_verified(&cluster, after.revision);
 }
 
-/// `bessemer event verify` recomputes the chain and finds it whole.
+/// Checks the hash chain with `bessemer event verify`.
 fn assert_verified(cluster: &Cluster, revision: u64) {
     let output = std::process::Command::new(binary("bessemer"))
         .args(["--api", &cluster.api_urls()[0], "event", "verify"])

@@ -1,4 +1,5 @@
-//! Rollouts on real processes: a bad image stops at its canary; a good one goes through within its limits, whoever is killed.
+//! Rollouts on real processes: a bad image stops at its canary, and a good one completes within its
+//! limits while processes are killed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -19,13 +20,14 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-/// So many that each part of the cluster is killed while some are under way. `BESSEMER_ROLLOUT_MACHINES` has more.
+/// Enough that each component is killed during deployments. `BESSEMER_ROLLOUT_MACHINES` overrides
+/// it.
 const MACHINES: usize = 16;
 
 const CANARY: u32 = 2;
 const MAX_IN_FLIGHT: u32 = 6;
 
-/// For all machines; each takes seconds where the processor is slow.
+/// The timeout per machine, which takes seconds on a slow CPU.
 const LIMIT_EACH: Duration = Duration::from_secs(30);
 
 async fn fleet(cluster: &Cluster) -> Vec<String> {
@@ -67,7 +69,8 @@ async fn status(cluster: &Cluster, rollout: &str) -> Result<RolloutStatus, Strin
     Ok(rollout.status.unwrap())
 }
 
-/// Answers for the deployed systems: each is well when it is asked for the second time. Returns its address, and who was asked.
+/// A health endpoint for the deployed systems, each healthy on its second check. Returns its
+/// address and the systems that were checked.
 async fn systems() -> (String, Arc<Mutex<BTreeSet<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -95,7 +98,7 @@ async fn a_bad_image_stops_at_the_canary_and_a_good_one_survives_every_kill() {
     let names = fleet(&cluster).await;
     let image = image(&cluster);
 
-    // As an operator does it.
+    // Through the CLI.
     let (source, wrong) = (image.display().to_string(), "0".repeat(64));
     let count = names.len().to_string();
     let apply = [
@@ -170,7 +173,8 @@ async fn a_bad_image_stops_at_the_canary_and_a_good_one_survives_every_kill() {
     judge(&cluster, names.len()).await;
 }
 
-/// Never more in flight than allowed, and no machine deployed twice: what history says, not what a rollout says of itself.
+/// Checks from the events, not the rollout's status, that the concurrency limit held and that no
+/// machine was deployed twice.
 async fn judge(cluster: &Cluster, machines: usize) {
     let (mut in_flight, mut most) = (BTreeSet::new(), 0);
     let mut deployed = BTreeMap::<String, usize>::new();

@@ -1,4 +1,4 @@
-//! Only the node's own machine is erased, and only the disks that may be.
+//! Only the node's own machine is erased, and only its permitted disks.
 
 use std::fs;
 use std::os::unix::fs::FileExt;

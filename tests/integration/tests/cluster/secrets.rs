@@ -1,4 +1,4 @@
-//! Secrets stay secret: in nothing that the processes write, and in nothing that they say.
+//! No secret appears in the processes' files or output.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,14 +16,14 @@ const NAME: &str = "vault";
 const PASSWORD: &str = "pl4nt3d-bmc-7731";
 const INSTANCE_TOKEN: &str = "pl4nt3d-instance-5119";
 
-/// What a BMC of a machine that is off calls.
+/// The chassis script of a powered-off machine.
 const CHASSIS: &str = "#!/bin/sh\nif [ \"$2\" = get ]; then echo \"$3:0\"; fi\n";
 
 fn options(sealed: bool) -> Options {
     Options { members: 1, conductors: 1, nats: false, tls: true, sealed, ..Options::default() }
 }
 
-/// A node whose BMC wants a password, which the command reads from a file.
+/// A node whose BMC requires a password, which the command reads from a file.
 async fn enrol(cluster: &Cluster) -> IpmiSimulator {
     let machine = cluster.home().join("bmc");
     fs::create_dir_all(&machine).unwrap();
@@ -63,7 +63,8 @@ fn run(cluster: &Cluster, arguments: &[&str]) -> String {
     said
 }
 
-/// Every file below a directory, but for those that hold secrets because they must: keys, tokens, and the BMC's own.
+/// Every file below a directory, except those that must hold secrets: keys, tokens and the BMC's
+/// files.
 fn written(home: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(home).unwrap().map(Result::unwrap) {
@@ -89,10 +90,10 @@ fn holders(home: &Path, secret: &str) -> Vec<PathBuf> {
     written(home).into_iter().filter(holds).collect()
 }
 
-/// The conductor opens what the member sealed: the BMC takes the password. Then everything that was written is searched. That the
-/// search finds what is there is shown by a cluster without keys.
+/// The BMC accepts the password that the conductor unseals, and no file contains it. A cluster
+/// without keys is the control that shows that the search works.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_that_is_written_holds_a_secret() {
+async fn written_files_contain_no_secrets() {
     let open = Cluster::start(&options(false)).await.unwrap();
     let _bmc = enrol(&open).await;
     open.client.manage_node(verb(NAME)).await.unwrap();
@@ -101,7 +102,7 @@ async fn nothing_that_is_written_holds_a_secret() {
         let found = holders(open.home(), secret);
         assert!(found.iter().any(|path| path.starts_with(open.member_directory(1))), "{found:?}");
     }
-    // What is made for others to read holds none, whatever is stored.
+    // A support bundle has no secrets, even if they are stored unsealed.
     let bundle = open.home().join("bundle.tar.gz").display().to_string();
     run(&open, &["support-bundle", &bundle]);
     let unpacked = Command::new("tar").args(["-xzOf", &bundle]).output().unwrap();
@@ -137,7 +138,7 @@ async fn nothing_that_is_written_holds_a_secret() {
     assert_eq!(holders(cluster.home(), key), Vec::<PathBuf>::new());
 }
 
-/// A plug-in that writes what it is given where it is told.
+/// A plug-in that writes its input to the given path.
 const PLUGIN: &str = r#"#!/bin/sh
 case $1 in
 describe)
@@ -157,7 +158,7 @@ const LICENSE: &str = "pl4nt3d-license-8842";
 
 /// A secret among the arguments of a step reaches the plug-in, and is written nowhere on the way.
 #[tokio::test(flavor = "multi_thread")]
-async fn arguments_of_steps_reach_the_plug_in_alone() {
+async fn secret_step_arguments_reach_only_the_plugin() {
     let cluster = Cluster::start(&options(true)).await.unwrap();
     install(&cluster, "license", PLUGIN);
     cluster.available_node("licensed", 64 << 20).await.unwrap();
@@ -191,9 +192,9 @@ async fn arguments_of_steps_reach_the_plug_in_alone() {
     assert!(rotate().await.unwrap_err().to_string().contains("secret_keys_file"));
 }
 
-/// A new key seals from then on and for what there is; the old one can go.
+/// A new key seals both new and existing secrets, so the old key can be removed.
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_are_changed_as_the_cluster_runs() {
+async fn rotates_keys_without_restart() {
     let cluster = Cluster::start(&options(true)).await.unwrap();
     let _bmc = enrol(&cluster).await;
     let file = cluster.home().join("secret-keys");
@@ -202,7 +203,7 @@ async fn keys_are_changed_as_the_cluster_runs() {
     let new = String::from_utf8(new).unwrap();
     let name = |line: &str| line.split_whitespace().next().unwrap().to_owned();
     fs::write(&file, format!("{new}{old}")).unwrap();
-    // Within a second of the change the members may not have looked yet; each attempt seals what it finds.
+    // Members may take a second to reload the keys, so repeat the rotation.
     bessemer_testkit::wait_for("secrets by the new key", PATIENCE, async || {
         let said = run(&cluster, &["secrets", "rotate"]);
         assert!(said.contains("of 1 nodes"), "{said}");
@@ -219,9 +220,10 @@ async fn keys_are_changed_as_the_cluster_runs() {
     cluster.until_state(NAME, "manageable").await.unwrap();
 }
 
-/// A cluster without keys has plain secrets in its history. Who only looks is told of them masked, and that they were.
+/// A cluster without keys has plaintext secrets in its history. Readers get those events masked,
+/// and marked as such.
 #[tokio::test(flavor = "multi_thread")]
-async fn readers_are_told_no_secret_of_old() {
+async fn masks_historical_plaintext_secrets_for_readers() {
     let cluster = Cluster::start(&options(false)).await.unwrap();
     let _bmc = enrol(&cluster).await;
     let reader = cluster.pki.as_ref().unwrap().transport("reader", "rita").unwrap();

@@ -1,4 +1,4 @@
-//! Kill -9 in the middle of an image write: the deployment completes, once, and goes on where it was.
+//! After SIGKILL during an image write, the deployment resumes and completes exactly once.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::images::{LARGE_DISK_BYTES, assert_holds_image, deployment};
 /// Slow enough that something can be killed in the middle: about 64 MiB come over the wire.
 const SLOW_BYTES_PER_SECOND: u64 = 12 << 20;
 
-/// What is fetched twice after a cut: at most what was under way.
+/// After an interruption, only the bytes in flight are fetched twice.
 const REPEATED_BYTES_MAX: u64 = 8 << 20;
 
 const NAME: &str = "survivor";
@@ -30,7 +30,7 @@ async fn half_written_in(options: &Options) -> (Cluster, Node) {
         let status = node.status.unwrap();
         let progress = status.progress.unwrap_or_default();
         let image = status.deployment.and_then(|deployment| deployment.image).unwrap_or_default();
-        // By what comes over the wire: the zeros of the image cost no time.
+        // Measure transferred bytes, because the image's zeros take no time.
         if progress.wire_bytes > 0 && progress.wire_bytes * 2 >= image.pack_size_bytes {
             return Ok(());
         }
@@ -47,7 +47,8 @@ fn limit_caches(cluster: &Cluster, bytes_per_second: u64) {
     }
 }
 
-/// The deployment completes, the disk is right, nothing was fetched from the start again, no event is missing or twice.
+/// Checks that the deployment completes with a correct disk, without restarting the download, and
+/// without missing or duplicate events.
 async fn assert_completes(cluster: &Cluster, node: &Node) {
     limit_caches(cluster, 0);
     let active = cluster.until_state(NAME, "active").await.unwrap();
@@ -87,7 +88,7 @@ async fn the_owning_conductor_is_killed() {
     assert!(after.conductor_id != claim.conductor_id && after.epoch > claim.epoch);
 }
 
-/// Nothing is waited for and nothing is begun again: the agent goes on writing and reports to whoever drives it now.
+/// The agent keeps writing without a pause or a restart, and reports to the new conductor.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_owning_conductor_is_drained() {
     let (cluster, node) = half_written().await;
@@ -106,7 +107,7 @@ async fn the_owning_conductor_is_drained() {
     .unwrap();
     assert_completes(&cluster, &node).await;
 
-    // The other one is the last; it may go only by force.
+    // Draining the last conductor requires `--force`.
     let last = if claim.conductor_id == "c0" { "c1" } else { "c0" };
     let output = cluster.bessemer(&[2], &["conductor", "drain", last]).unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
@@ -126,7 +127,7 @@ async fn the_image_cache_is_killed() {
     assert_completes(&cluster, &node).await;
 }
 
-/// One of two caches dies and stays away, whichever of them the agent reads from. They ask for signed URLs.
+/// Kills one of two caches permanently, whichever the agent reads from. Both require signed URLs.
 async fn an_image_cache_is_lost(place: usize) {
     let key = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(key.path(), "a secret of the site's, at least 32 bytes of it").unwrap();
@@ -139,7 +140,7 @@ async fn an_image_cache_is_lost(place: usize) {
     let (mut cluster, node) = half_written_in(&options).await;
     cluster.caches[place].process.kill();
     assert_completes(&cluster, &node).await;
-    // Whoever reads what the agent logs cannot read the image.
+    // The agent's log must not contain usable signed URLs.
     let log = std::fs::read_to_string(cluster.disk(&node).with_file_name("agent.log")).unwrap();
     let urls = log.matches("/v1/permits/").count();
     assert_eq!(log.matches("/v1/permits/******/").count(), urls, "{log}");
@@ -163,7 +164,8 @@ async fn nats_is_killed_and_its_store_lost() {
     assert_completes(&cluster, &node).await;
 }
 
-/// A machine that stops in the middle is booted again, and what is on its disk is not fetched twice.
+/// A machine that stops in the middle is booted again, and what is on its disk is not fetched
+/// twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_agent_is_killed() {
     let (cluster, node) = half_written().await;
@@ -175,7 +177,8 @@ async fn the_agent_is_killed() {
     assert!(write.resumed_bytes > 0, "{write:?}");
 }
 
-/// The BMC still reports power when the next conductor first asks. That must not cost another boot of the agent.
+/// The BMC still reports power when the next conductor first asks. That must not cost another boot
+/// of the agent.
 #[tokio::test(flavor = "multi_thread")]
 async fn takeover_during_a_slow_power_off_does_not_boot_the_agent_again() {
     let (mut cluster, node) = half_written().await;

@@ -1,4 +1,4 @@
-//! A cluster with certificates: it does its job, and nobody without the right ones is let in.
+//! A cluster with TLS works, and rejects callers without valid certificates.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ fn small() -> Options {
     Options { members: 1, conductors: 1, nats: false, tls: true, ..Options::default() }
 }
 
-/// A client that soon says that nobody answers.
+/// A client with a short deadline.
 fn client(transport: &Transport, cluster: &Cluster) -> Client {
     let client = Client::over(transport, cluster.api_urls()).unwrap();
     client.with_deadline(Duration::from_secs(2))
@@ -36,7 +36,8 @@ async fn said(client: &Client) -> Result<u64, Error> {
     client.get_status(GetStatusRequest {}).await.map(|status| status.member_id)
 }
 
-/// Three members, two conductors, two caches: members speak Raft, a conductor claims, an agent writes from both caches.
+/// Three members, two conductors, two caches: members speak Raft, a conductor claims, an agent
+/// writes from both caches.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_with_certificates_deploys() {
     let options = Options { caches: 2, tls: true, ..Options::default() };
@@ -51,7 +52,7 @@ async fn a_cluster_with_certificates_deploys() {
 
     assert_stream_complete(&cluster).await.unwrap();
 
-    // Who asked is who the certificate says, not who the client says that it is.
+    // The actor comes from the certificate, not from the client's claim.
     let actors: Vec<_> =
         cluster.events("sealed").await.unwrap().into_iter().map(|event| event.actor).collect();
     assert!(actors.contains(&"test".to_owned()), "{actors:?}");
@@ -66,12 +67,12 @@ async fn a_cluster_with_certificates_deploys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_is_let_in_without_the_right_certificate() {
+async fn rejects_callers_without_valid_certificate() {
     let cluster = Cluster::start(&small()).await.unwrap();
     let pki = cluster.pki.clone().unwrap();
     said(&client(&pki.transport("reader", "good").unwrap(), &cluster)).await.unwrap();
 
-    // Of another authority, whose own it believes, or ours.
+    // A certificate from another CA, with a client that trusts either that CA or ours.
     let other = Pki::init(&cluster.home().join("other-pki")).unwrap();
     let stranger = other.issue("admin", "mallory", &[]).unwrap();
     let unbelieving = client(&stranger.client(None).unwrap(), &cluster);
@@ -81,20 +82,20 @@ async fn nobody_is_let_in_without_the_right_certificate() {
     let error = said(&client(&forged.client(None).unwrap(), &cluster)).await.unwrap_err();
     assert!(matches!(error, Error::Unreachable { .. }), "{error}");
 
-    // Without one, by TLS: known as nobody.
+    // TLS without a client certificate is anonymous.
     let nobody = Config { ca_file: Some(pki.ca_file()), ..Config::default() };
     let nobody = nobody.client(None).unwrap();
     let error = said(&client(&nobody, &cluster)).await.unwrap_err();
     assert_eq!(error.reason(), Some("UNAUTHENTICATED"), "{error}");
 
-    // In the clear.
+    // Plaintext.
     let plain: Vec<_> =
         cluster.api_urls().iter().map(|url| url.replace("https://", "http://")).collect();
     let plain = Client::new(&plain).unwrap().with_deadline(Duration::from_secs(2));
     let error = said(&plain).await.unwrap_err();
     assert!(matches!(error, Error::Unreachable { .. }), "{error}");
 
-    // One whose time is over.
+    // An expired certificate.
     let short = pki.issue("admin", "yesterday", &["--valid-for", "1s"]).unwrap();
     let short = short.client(None).unwrap();
     wait_for("certificate that has expired", PATIENCE, async || {
@@ -106,7 +107,7 @@ async fn nobody_is_let_in_without_the_right_certificate() {
     .await
     .unwrap();
 
-    // Everything but TLS 1.3, with and without a certificate for it.
+    // Only TLS 1.3 is accepted.
     for address in cluster.api_urls().iter().map(|url| url.trim_start_matches("https://")) {
         let authority = CertificateDer::from_pem_file(pki.ca_file()).unwrap();
         let shake = async |version| handshake(address, authority.clone(), version).await;
@@ -114,7 +115,7 @@ async fn nobody_is_let_in_without_the_right_certificate() {
         let error = shake(&rustls::version::TLS12).await.unwrap_err();
         assert!(error.contains("ProtocolVersion"), "{error}");
     }
-    // What was refused is counted, by each kind of service.
+    // Each kind of service counts its refusals.
     let member = cluster.api_urls()[0].clone();
     for (process, field, metric) in [
         ("api-1", "", "bessemer_api_access_refused_total"),
@@ -146,9 +147,9 @@ async fn nobody_is_let_in_without_the_right_certificate() {
     }
 }
 
-/// What a service's certificate is good for is its job alone.
+/// A service's certificate authorizes only that service's calls.
 #[tokio::test(flavor = "multi_thread")]
-async fn services_are_held_to_their_job() {
+async fn service_certificates_are_limited_to_their_role() {
     let cluster = Cluster::start(&small()).await.unwrap();
     let pki = cluster.pki.clone().unwrap();
     let service = |role: &str, name: &str| {
@@ -160,7 +161,7 @@ async fn services_are_held_to_their_job() {
 
     let conductor = service("conductor", "c7");
     conductor.list_conductors(ListConductorsRequest {}).await.unwrap_err();
-    // It speaks for nobody else, and does what no conductor has to do not even for itself.
+    // A conductor cannot impersonate another, or make calls outside its role.
     let heartbeat = |id: &str| HeartbeatRequest {
         conductor_id: id.to_owned(),
         incarnation: uuid::Uuid::new_v4().to_string(),
@@ -191,7 +192,7 @@ async fn services_are_held_to_their_job() {
 
 /// The authority's certificate is not on the machine, only its fingerprint: the servers send it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_machine_that_knows_the_fingerprint_alone_is_safe_too() {
+async fn verifies_servers_by_ca_fingerprint() {
     let cluster = Cluster::start(&small()).await.unwrap();
     let pki = cluster.pki.clone().unwrap();
     let fingerprint = |path: &Path| {
@@ -207,9 +208,9 @@ async fn a_machine_that_knows_the_fingerprint_alone_is_safe_too() {
     assert!(error.contains("UnknownIssuer"), "{error}");
 }
 
-/// A token is good for its node alone, and for as long as the deployment lasts.
+/// A token is valid only for its node, and only during the deployment.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_speaks_for_its_own_node_alone() {
+async fn agent_token_is_valid_only_for_its_node() {
     let cluster = Cluster::start(&small()).await.unwrap();
     let mut tokens = Vec::new();
     for name in ["left", "right"] {
@@ -245,12 +246,12 @@ async fn an_agent_speaks_for_its_own_node_alone() {
     for name in ["left", "right"] {
         cluster.until_state(name, "active").await.unwrap();
     }
-    // What was overheard is worth nothing afterwards.
+    // The token cannot be replayed afterwards.
     let status = session(&left.0, &left.1).await.unwrap_err();
     assert!(status.message().contains("the token is not the node's"), "{status}");
 }
 
-/// Members take new certificates as they run, and keep the old ones where the new cannot be used.
+/// Members reload certificates, and keep the old ones if the new ones are invalid.
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_change_without_a_restart() {
     let cluster = Cluster::start(&small()).await.unwrap();
@@ -289,7 +290,7 @@ async fn certificates_change_without_a_restart() {
     .await
     .unwrap();
 
-    // An authority takes the place of another: both are believed for a while.
+    // During a CA rotation, both CAs are trusted.
     let next = Pki::init(&cluster.home().join("next-pki")).unwrap();
     let both = fs::read(pki.ca_file()).unwrap();
     let both = [both, fs::read(next.ca_file()).unwrap()].concat();
@@ -306,7 +307,8 @@ async fn certificates_change_without_a_restart() {
     .unwrap();
 }
 
-/// Shakes hands by one version of TLS, without a certificate; answers with the one that was shown.
+/// Performs a handshake with one TLS version and no client certificate. Returns the server's
+/// certificate.
 async fn handshake(
     address: &str,
     authority: CertificateDer<'static>,

@@ -1,4 +1,5 @@
-//! One deployment is one trace: the request, its commit, the conductor's steps, the image cache and the agent.
+//! One deployment is one trace: the request, its commit, the conductor's steps, the image cache and
+//! the agent.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -27,7 +28,7 @@ use crate::images::{LARGE_DISK_BYTES, deployment};
 /// A span with the name and the instance of its service.
 type Span = (v1::Span, String, String);
 
-/// What was sent to it.
+/// Collects the exported spans.
 #[derive(Debug, Clone, Default)]
 struct Collector(Arc<Mutex<Vec<Span>>>);
 

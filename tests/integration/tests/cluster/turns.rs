@@ -1,4 +1,4 @@
-//! A conductor does so much at once and no more; what else is asked for waits in line and says so.
+//! Work beyond a conductor's concurrency limits is queued, and reported as such.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::images::{IMAGE_BYTES, assert_holds_image, deployment};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deployments_wait_in_line_and_all_get_their_turn() {
+async fn queues_deployments_and_completes_all() {
     let options = Options {
         members: 1,
         conductors: 1,

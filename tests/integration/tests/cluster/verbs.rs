@@ -64,7 +64,7 @@ fn step(step: &str) -> RequestedStep {
     RequestedStep { step: step.into(), ..RequestedStep::default() }
 }
 
-/// What the machine's BMC was told, or what its console shows.
+/// Reads a machine's BMC log or console output.
 fn record(disk: &std::path::Path, name: &str) -> String {
     std::fs::read_to_string(disk.with_file_name(name)).unwrap_or_default()
 }
@@ -129,7 +129,7 @@ async fn a_machine_is_rescued_serviced_and_held_and_keeps_its_deployment() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operating_system_is_asked_to_shut_down_and_interrupted() {
+async fn sends_soft_power_off_and_nmi() {
     let options = Options { members: 1, nats: false, ..Options::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let disk = cluster.disk(&cluster.available_node("m", DISK_BYTES).await.unwrap());
@@ -150,7 +150,7 @@ async fn an_operating_system_is_asked_to_shut_down_and_interrupted() {
     })
     .await
     .unwrap();
-    // One that does not listen to its button is given up in time, and says so; one that does is off.
+    // A soft power-off times out with an error if the machine ignores it, and otherwise succeeds.
     std::fs::write(disk.with_file_name("ignores_button"), "").unwrap();
     for (limit_seconds, state, said) in
         [(1, PowerState::On, "power soft off was given up"), (0, PowerState::Off, "")]
@@ -162,7 +162,7 @@ async fn an_operating_system_is_asked_to_shut_down_and_interrupted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_machine_is_found_by_its_light_and_its_next_user_finds_no_cd() {
+async fn sets_indicator_and_ejects_media_before_next_user() {
     const ISO: &str = "http://images/data.iso";
     let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
     let cluster = Cluster::start(&options).await.unwrap();
@@ -178,12 +178,12 @@ async fn a_machine_is_found_by_its_light_and_its_next_user_finds_no_cd() {
     assert_eq!([record(&disk, "indicator"), record(&disk, "cd")], ["Blinking", ISO]);
     let shown = node(&["show", "m"]).unwrap();
     assert!(shown.contains("blinking") && shown.contains(ISO), "{shown}");
-    // A deployment that tells the BMC nothing of its own accord.
+    // A `noop` deployment makes no BMC requests of its own.
     node(&["deploy", "m", "--deploy-interface", "noop", "--wait"]).unwrap();
     assert_eq!(record(&disk, "cd"), "");
     assert!(!node(&["show", "m"]).unwrap().contains(ISO));
 
-    // A BMC that has no light.
+    // A BMC without an indicator.
     let bmc = RedfishSimulator::start(1).unwrap().bmcs()[0].clone();
     managed(&cluster, &bmc).await;
     let refused = node(&["indicator", "on", "m1", "--wait"]).unwrap_err();
@@ -192,7 +192,7 @@ async fn a_machine_is_found_by_its_light_and_its_next_user_finds_no_cd() {
 
 /// The conductor dies while it waits for the BMC's answer.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_nmi_is_not_sent_again_by_whoever_takes_over() {
+async fn takeover_does_not_resend_nmi() {
     const RESETS: &str = "/Actions/#ComputerSystem.Reset/ResetType@Redfish.AllowableValues";
     let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
     let mut cluster = Cluster::start(&options).await.unwrap();
@@ -230,7 +230,7 @@ async fn until_power(cluster: &Cluster, state: PowerState, said: &str) {
     .unwrap();
 }
 
-/// One setting as the steps of firmware take them.
+/// One setting, as the arguments of a firmware step.
 fn settings(setting: Struct) -> Struct {
     let setting = Value { kind: Some(Kind::StructValue(setting)) };
     let list = Value { kind: Some(Kind::ListValue(ListValue { values: vec![setting] })) };
@@ -238,7 +238,7 @@ fn settings(setting: Struct) -> Struct {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn firmware_is_told_set_and_updated_by_the_bmc_alone() {
+async fn reads_configures_and_updates_firmware_out_of_band() {
     let options = Options { members: 1, nats: false, ..Options::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let node = cluster.available_node("m", DISK_BYTES).await.unwrap();

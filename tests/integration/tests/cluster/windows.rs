@@ -19,7 +19,8 @@ const FUNCTIONS: &str = r#"
     }
 "#;
 
-/// ESP, MSR, Windows, and the recovery partition last. The boot manager is a PE header for x86-64, and has no fallback copy.
+/// ESP, MSR, Windows, and the recovery partition last. The boot manager is a PE header for x86-64,
+/// and has no fallback copy.
 const GPT: &str = r#"
     sgdisk -n 1:2048:+40M -t 1:ef00 -n 2:0:+16M -t 2:0c01 -n 3:0:+40M -t 3:0700 -n 4:0:+20M -t 4:2700 -A 4:set:0 -A 4:set:63 disk.img
     mkfs.vfat -C esp 40960; mmd -i esp ::/EFI ::/EFI/Microsoft ::/EFI/Microsoft/Boot
@@ -29,7 +30,8 @@ const GPT: &str = r#"
     ntfs 116736 81920; ntfs 198656 40960
 "#;
 
-/// System Reserved, Windows and recovery, with boot code and a disk signature, by which the BCD finds them.
+/// System Reserved, Windows and recovery, with boot code and a disk signature, by which the BCD
+/// finds them.
 const MBR: &str = r#"
     printf 'label-id: 0x5eed1234\n2048,40960,7,*\n43008,81920,7\n124928,40960,27\n' | sfdisk -q disk.img
     { printf '\063\300\216\320\274\000\174'; head -c 433 /dev/zero | tr '\0' '\220'; } | dd of=disk.img conv=notrunc

@@ -1,4 +1,4 @@
-//! `bessemer dev` and the commands around it, as a person at two terminals uses them.
+//! `bessemer dev` and related commands, as used from two terminals.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -30,7 +30,7 @@ impl Dev {
     async fn start(arguments: &[&str], data: &Path) -> Self {
         let mut child = Command::new(binary("bessemer"))
             .args(["dev", "--data", data.to_str().unwrap()])
-            // The usual port would be looked at by several clusters at once, and be had by one.
+            // Concurrent clusters would race for the default port.
             .args(["--dashboard", "127.0.0.1:0"])
             .args(arguments)
             .stdin(Stdio::null())
@@ -45,7 +45,7 @@ impl Dev {
         dev
     }
 
-    /// What follows on the first line that begins so.
+    /// The rest of the first line that has this prefix.
     async fn until(&mut self, beginning: &str) -> String {
         let found = async {
             while let Some(line) = self.out.next_line().await.unwrap() {
@@ -68,7 +68,7 @@ impl Dev {
         serde_json::from_slice(&output.stdout).unwrap()
     }
 
-    /// As Ctrl-C does it.
+    /// Sends SIGINT, as Ctrl-C does.
     async fn interrupt(mut self) {
         let pid = Pid::from_raw(self.child.id().unwrap().try_into().unwrap()).unwrap();
         kill_process(pid, Signal::INT).unwrap();
@@ -94,7 +94,7 @@ fn said(output: &Output) -> String {
 }
 
 #[tokio::test]
-async fn a_cluster_goes_on_where_it_was_with_the_same_history() {
+async fn restart_continues_the_same_history() {
     let data = tempfile::tempdir().unwrap();
     let dev = Dev::start(&["--listen", "127.0.0.1:0", "--members", "3"], data.path()).await;
     dev.json("node create --name m1 --driver fake --property memory_mb=4096").await;
@@ -111,7 +111,7 @@ async fn a_cluster_goes_on_where_it_was_with_the_same_history() {
     let node = dev.json("node show m1").await;
     assert_eq!(node["status"]["provision_state"], "manageable");
     assert_eq!(node["spec"]["properties"]["memory_mb"], 4096);
-    // What was there is there still, and what came after is chained to it.
+    // The earlier events are intact, and the later ones extend their hash chain.
     let hash = before["hash"].as_str().unwrap();
     dev.json(&format!("event verify --against {hash}@{}", before["events"])).await;
     let again = dev.json("node history m1").await;
@@ -134,7 +134,7 @@ async fn history_is_exported_checked_and_replayed_without_the_cluster() {
     assert_eq!(enrolled["status"]["provision_state"], "enroll");
     dev.interrupt().await;
 
-    // Nobody listens there any more.
+    // An address without a listener.
     let nobody = "http://127.0.0.1:1";
     let json = async |line: String| -> Value {
         let output = bessemer(nobody, &format!("{line} -o json")).await;
@@ -161,7 +161,7 @@ async fn history_is_exported_checked_and_replayed_without_the_cluster() {
 }
 
 #[tokio::test]
-async fn one_command_is_for_many_nodes() {
+async fn command_acts_on_multiple_nodes() {
     let data = tempfile::tempdir().unwrap();
     let dev = Dev::start(&["--listen", "127.0.0.1:0", "--machines", "3"], data.path()).await;
     let states = async || -> Vec<String> {
@@ -173,7 +173,7 @@ async fn one_command_is_for_many_nodes() {
     assert_eq!(String::from_utf8_lossy(&meant.stdout), "machine-1\nmachine-2\n");
     assert_eq!(states().await, ["enroll"; 3]);
 
-    // One of them is not there: the others go on, and it is told which one failed.
+    // One node does not exist: it is reported, and the others proceed.
     let output = dev.bessemer("node manage machine-[1-4] --wait --timeout 50s").await;
     assert_eq!(output.status.code(), Some(2), "{output:?}");
     let complaint = said(&output);
@@ -199,7 +199,7 @@ async fn one_command_is_for_many_nodes() {
 }
 
 #[tokio::test]
-async fn many_nodes_are_changed_and_deleted_like_one() {
+async fn updates_and_deletes_multiple_nodes() {
     let data = tempfile::tempdir().unwrap();
     let dev = Dev::start(&["--listen", "127.0.0.1:0", "--machines", "4"], data.path()).await;
     let names = async |line: &str| {
@@ -218,7 +218,7 @@ async fn many_nodes_are_changed_and_deleted_like_one() {
     }
     assert_eq!(names("node list --shard old").await.1, old);
 
-    // One of them is not there: the others go, and it is told which one failed.
+    // One node does not exist: it is reported, and the others are deleted.
     let (code, deleted, complaint) = names("node delete machine-[1-2] machine-9").await;
     assert_eq!((code, deleted.as_str()), (Some(2), "machine-1\nmachine-2\n"), "{complaint}");
     assert!(complaint.contains("machine-9: error: no node `machine-9`"), "{complaint}");
@@ -227,7 +227,7 @@ async fn many_nodes_are_changed_and_deleted_like_one() {
 }
 
 #[tokio::test]
-async fn a_doctor_tells_what_is_wrong() {
+async fn doctor_reports_problems() {
     let data = tempfile::tempdir().unwrap();
     let dev = Dev::start(&["--listen", "127.0.0.1:0", "--members", "3"], data.path()).await;
     let output = dev.bessemer("doctor").await;
@@ -245,7 +245,7 @@ async fn a_doctor_tells_what_is_wrong() {
 }
 
 #[tokio::test]
-async fn exit_codes_tell_refusals_from_timeouts_and_silence() {
+async fn exit_codes_distinguish_refusal_timeout_and_unreachable() {
     let data = tempfile::tempdir().unwrap();
     let arguments = ["--listen", "127.0.0.1:0", "--machines", "1"];
     let dev = Dev::start(&arguments, data.path()).await;
@@ -320,9 +320,9 @@ async fn a_machine_is_deployed_from_the_dashboard_and_followed_until_it_is_activ
     dev.interrupt().await;
 }
 
-/// A cluster that makes its own authority: who has its files gets in, others do not, and it is the same at the next start.
+/// The cluster creates its own CA, requires its certificates, and keeps it across restarts.
 #[tokio::test]
-async fn by_tls_it_serves_who_has_its_certificates() {
+async fn tls_mode_requires_its_certificates() {
     let data = tempfile::tempdir().unwrap();
     let first =
         Dev::start(&["--tls", "--listen", "127.0.0.1:0", "--machines", "1"], data.path()).await;
@@ -354,9 +354,9 @@ async fn by_tls_it_serves_who_has_its_certificates() {
     second.interrupt().await;
 }
 
-/// Without certificates nobody could prove anything: other computers are not let in by mistake.
+/// Without TLS there is no authentication, so remote access is refused.
 #[tokio::test]
-async fn it_listens_for_others_by_tls_only() {
+async fn remote_listen_requires_tls() {
     let data = tempfile::tempdir().unwrap();
     let mut command = Command::new(binary("bessemer"));
     command.args(["dev", "--listen", "0.0.0.0:0", "--data", data.path().to_str().unwrap()]);

@@ -9,13 +9,13 @@ use crate::{Dev, LIMIT};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
-/// Deploys a small image to a machine of a cluster by an example, which must tell how it came to be active.
+/// Runs an example that deploys a small image, and must report the node's progress to `active`.
 async fn deploys(mut example: Command) {
     let data = tempfile::tempdir().unwrap();
     let dev = Dev::start(&["--listen", "127.0.0.1:0"], data.path()).await;
     let image = data.path().join("disk.raw");
     std::fs::write(&image, with_partition_table(vec![7; 1 << 20])).unwrap();
-    // Nobody listens at the first one.
+    // The first address has no listener.
     example
         .args([&format!("http://127.0.0.1:1,{}", dev.api), "m1"])
         .arg(format!("file://{}", image.display()));
