@@ -1,4 +1,4 @@
-//! What must be so when all is over.
+//! The checks at the end of a run.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,4 @@
-//! What is done to the cluster.
+//! Fault injection.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,46 +9,45 @@ use bessemer_testkit::{Cluster, Cut, Process};
 use clap::ValueEnum;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// How long a killed process stays away: enough for an election and for leases to run out.
-const AWAY_MILLISECONDS: std::ops::Range<u64> = 200..6000;
+/// A killed process's downtime: up to long enough for an election and for leases to expire.
+const DOWNTIME_MILLISECONDS: std::ops::Range<u64> = 200..6000;
 
-/// How long a paused conductor stands still: longer than its lease.
+/// A conductor's pause, which is longer than its lease.
 const PAUSED: Duration = Duration::from_secs(8);
 
-/// How long a paused member stands still: another one leads by then.
+/// A member's pause, which is long enough for an election.
 const MEMBER_PAUSED: Duration = Duration::from_secs(4);
 
-/// What a slow way lets through, in a second: less than what members tell each other.
+/// The rate of a throttled link, which is below the traffic between members.
 const SLOW_BYTES_PER_SECOND: u64 = 16 << 10;
 
-/// How far a host's clock is set off, either way. Deadlines of steps are judged by the clock of whoever drives them, and the
-/// shortest is a minute.
+/// The largest clock offset in either direction. Step deadlines use the owning conductor's clock,
+/// and the shortest is a minute.
 const CLOCK_OFF_SECONDS_MAX: i64 = 20;
 
 /// How long a restarted member may take to catch up and answer a read.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Which faults.
+/// The set of faults to inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Kind {
-    /// A random process is killed (-9), or a conductor is stopped past its lease and goes on, or the network between the
-    /// agents and the cache is slow.
+    /// Kill a random process, pause a conductor beyond its lease, or throttle the link between the
+    /// agents and the cache.
     Random,
-    /// All of this, and hosts are cut off from the network: a member, a conductor with its machines, the cache, NATS, or
-    /// the majority of members; in both directions or in one; or the way to a member is slow; or the clock of a member or a
-    /// conductor jumps. Needs root.
+    /// As `random`, plus one-way or two-way partitions (of a member, a conductor with its machines,
+    /// the cache, NATS, or a majority of members), a throttled link to a member, and clock jumps on
+    /// members and conductors. Requires root.
     Network,
-    /// Members are killed, one or all at once, or stand still until another one leads and go on.
+    /// Kill one or all members, or pause one until another is elected.
     Members,
-    /// All members are killed at once, every time.
+    /// Kill all members at once, every time.
     Blackout,
-    /// All members and conductors are restarted in order, one after the other, as an upgrade does it.
+    /// Restart all members and conductors one at a time, as in an upgrade.
     Rolling,
-    /// Nothing, to compare with.
+    /// No faults, as a baseline.
     None,
 }
 
-/// One fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
     KillMember,
@@ -99,7 +98,7 @@ const ON_HOSTS: [Fault; 10] = [
 
 const MEMBERS: [Fault; 3] = [Fault::KillMember, Fault::KillAllMembers, Fault::PauseMember];
 
-/// Draws faults, and remembers how many of each there were.
+/// Chooses random faults, and counts them by kind.
 pub(crate) struct Faults {
     kind: Kind,
     random: fastrand::Rng,
@@ -111,15 +110,15 @@ impl Faults {
         Self { kind, random: fastrand::Rng::with_seed(seed), told: BTreeMap::new() }
     }
 
-    /// How many faults of which kind there were.
+    /// A summary of the counts.
     pub(crate) fn told(&self) -> String {
         let each: Vec<_> =
             self.told.iter().map(|(fault, count)| format!("{count} {fault:?}")).collect();
         if each.is_empty() { "no faults".to_owned() } else { each.join(", ") }
     }
 
-    /// Breaks something every now and then until the time is over; leaves everything mended.
-    pub(crate) async fn go_on(
+    /// Injects faults periodically until `until`, and heals all of them.
+    pub(crate) async fn inject_until(
         &mut self,
         cluster: &mut Cluster,
         until: Instant,
@@ -149,7 +148,7 @@ impl Faults {
     async fn one_of(&mut self, faults: &[Fault], cluster: &mut Cluster) -> anyhow::Result<()> {
         let fault = faults[self.random.usize(..faults.len())];
         *self.told.entry(fault).or_default() += 1;
-        let away = Duration::from_millis(self.random.u64(AWAY_MILLISECONDS));
+        let away = Duration::from_millis(self.random.u64(DOWNTIME_MILLISECONDS));
         let (member, conductor, cache) = (
             self.random.usize(..cluster.members.len()),
             self.random.usize(..cluster.conductors.len()),
@@ -216,7 +215,7 @@ impl Faults {
         }
     }
 
-    /// It stays off until the next jump.
+    /// The offset remains until the next jump.
     fn jump_clock(&mut self, process: &Process) -> anyhow::Result<()> {
         let ahead = self.random.i64(-CLOCK_OFF_SECONDS_MAX..=CLOCK_OFF_SECONDS_MAX);
         process.host().set_clock_ahead(ahead)

@@ -1,4 +1,4 @@
-//! The machines, and whoever wants them deployed.
+//! The deployment workload.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -15,10 +15,10 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-/// How often the nodes are looked at.
-const LOOK: Duration = Duration::from_millis(500);
+/// The interval for polling the nodes.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Requests under way at once.
+/// The limit on concurrent requests.
 const AT_ONCE: usize = 32;
 
 /// How long the fleet may take to become available.
@@ -75,7 +75,7 @@ impl Fleet {
         self.client.create_node(request).await.map(drop)
     }
 
-    /// Asks for a change of every node and waits until all have gone through it.
+    /// Requests a transition for every node, and waits until all have completed it.
     async fn all_in(
         &self,
         from: &str,
@@ -96,11 +96,11 @@ impl Fleet {
                 name_of(first),
                 first.status
             );
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Asks for the first deployment of all.
+    /// Requests every node's first deployment.
     pub(crate) async fn deploy_all(&self) -> anyhow::Result<()> {
         let nodes = self.nodes().await?;
         at_once(nodes.iter().map(async |node| {
@@ -115,7 +115,8 @@ impl Fleet {
         .await
     }
 
-    /// Checks each deployed machine and deploys it again until `stop`, then waits for the last ones.
+    /// Checks each deployed machine and deploys it again until `stop`, then waits for the last
+    /// ones.
     pub(crate) async fn keep_deploying(
         &mut self,
         stop: &CancellationToken,
@@ -157,7 +158,7 @@ impl Fleet {
                 let late = nodes.iter().find(|node| !done.contains(&name_of(node)));
                 bail!("{} of {} are done; {late:?} is not", done.len(), nodes.len());
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

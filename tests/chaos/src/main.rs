@@ -1,6 +1,7 @@
-//! Chaos: machines are deployed again and again, and nodes written and read through every member, while parts of the
-//! cluster are killed, paused or restarted. In the end every deployment must have succeeded, every disk be right, history
-//! be whole, and what clients saw be linearizable.
+//! The chaos test. It redeploys machines, and reads and writes nodes through every member, while
+//! parts of the cluster are killed, paused or restarted. At the end, every deployment must have
+//! succeeded, every disk and the event history must be intact, and the clients' operations must be
+//! linearizable.
 
 mod checks;
 mod faults;
@@ -20,10 +21,10 @@ use crate::faults::{Faults, Kind};
 use crate::fleet::Fleet;
 use crate::registers::Registers;
 
-/// Deploys machines on a cluster of real processes that does not get a quiet minute.
+/// Deploys machines on a cluster of real processes while injecting faults.
 #[derive(Debug, Clone, Parser)]
 struct Arguments {
-    /// Machines, each with an agent of its own.
+    /// Number of machines, each with its own agent.
     #[arg(long, default_value_t = 200)]
     nodes: usize,
     /// How long new faults start. The last fault and the last deployments are then awaited.
@@ -35,10 +36,10 @@ struct Arguments {
     /// Timeout for the last deployments, counted from the end of the faults.
     #[arg(long, default_value_t = 600)]
     settle_seconds: u64,
-    /// What is done to the cluster.
+    /// The faults to inject.
     #[arg(long, value_enum, default_value_t = Kind::Random)]
     faults: Kind,
-    /// Repeats the same faults; drawn when absent.
+    /// Seed that reproduces a sequence of faults; random by default.
     #[arg(long)]
     seed: Option<u64>,
     /// Size of the image in MiB.
@@ -97,7 +98,7 @@ async fn run(arguments: &Arguments, seed: u64, cluster: &mut Cluster) -> anyhow:
     let deploying = fleet.keep_deploying(&faults_ended, settle);
     let registering = registers.use_until(&api_urls, &faults_ended, seed);
     let breaking = async {
-        faults.go_on(cluster, until, Duration::from_secs(arguments.every_seconds)).await?;
+        faults.inject_until(cluster, until, Duration::from_secs(arguments.every_seconds)).await?;
         sleep_until(until).await;
         faults_ended.cancel();
         Ok(())

@@ -1,11 +1,11 @@
-//! Registers: nodes whose description clients write and read through every member while the cluster is broken. In the end
-//! what each client saw must be what one single copy of each node would have shown it: linearizability.
+//! The linearizability check. Clients use nodes' descriptions as registers, and read and write them
+//! through every member during the faults.
 //!
-//! History is the witness: it says in which order the writes took effect, so that every operation has a place and nothing
-//! has to be searched for. Writes of which no answer came may have a place or none.
+//! The event history gives the order of the writes, so the check needs no search. A write without a
+//! response may or may not have taken effect.
 //!
-//! Clients of one member alone see what that member says, and go without an answer while it is gone. Others know all members,
-//! as applications do: none of their calls may fail.
+//! Some clients use a single member, and time out while it is down. Others fail over between all
+//! members, as applications do, and none of their calls may fail.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-/// Few, so that clients meet.
+/// Few, so that clients contend.
 const REGISTERS: usize = 3;
 
 /// Clients of each member.
@@ -31,35 +31,35 @@ const CLIENTS_PER_MEMBER: usize = 2;
 /// Clients that know all members.
 const APPLICATIONS: usize = 2;
 
-/// How long a client of one member waits for an answer before it does something else.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// The request timeout of a single-member client.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Between two operations of a client: enough of them meet, and there is time left for the rest.
+/// The pause between a client's operations. They still overlap, but leave CPU time for the rest.
 const PAUSES_MILLISECONDS: std::ops::Range<u64> = 5..50;
 
-/// What a client did, and what it heard of it.
+/// A client's operation and its observed result.
 #[derive(Debug, Clone)]
 struct Operation {
     register: usize,
     by_application: bool,
     began: Instant,
     ended: Instant,
-    seen: Seen,
+    seen: Observed,
 }
 
 #[derive(Debug, Clone)]
-enum Seen {
+enum Observed {
     /// The register had this value at this version.
     Read { version: u64, value: String },
     /// The write was acknowledged, when the register had this version.
     Written { command_id: String, version: u64 },
-    /// No answer came in time; it may have been done or not.
+    /// The write timed out, and may or may not have taken effect.
     Unanswered { command_id: String },
-    /// No answer to a read came in time.
+    /// The read timed out.
     Unread,
 }
 
-/// What all clients did.
+/// The operations of all clients.
 #[derive(Debug, Default)]
 pub(crate) struct Registers {
     nodes: Vec<Node>,
@@ -89,7 +89,7 @@ impl Registers {
         let ids: Vec<_> = self.nodes.iter().map(id_of).collect();
         let mut clients = Vec::new();
         for url in api_urls.iter().flat_map(|url| [url; CLIENTS_PER_MEMBER]) {
-            clients.push((Client::new(&[url])?.with_deadline(PATIENCE), false));
+            clients.push((Client::new(&[url])?.with_deadline(REQUEST_TIMEOUT), false));
         }
         for _ in 0..APPLICATIONS {
             clients.push((Client::new(api_urls)?, true));
@@ -99,7 +99,7 @@ impl Registers {
             let (ids, random) = (ids.clone(), fastrand::Rng::with_seed(seed));
             let client = client.with_actor("register");
             let stop = stop.clone();
-            // A task of its own, which goes on while whoever breaks the cluster waits for a process.
+            // A separate task, which continues while the fault injector waits for a process.
             living.push(tokio::spawn(async move {
                 live(&client, by_application, &ids, &stop, random).await
             }));
@@ -122,9 +122,9 @@ impl Registers {
             for Operation { by_application, seen, began, ended, .. } in operations {
                 by_applications += usize::from(by_application);
                 match seen {
-                    Seen::Read { .. } => reads += 1,
-                    Seen::Written { .. } => writes += 1,
-                    Seen::Unanswered { .. } | Seen::Unread => {
+                    Observed::Read { .. } => reads += 1,
+                    Observed::Written { .. } => writes += 1,
+                    Observed::Unanswered { .. } | Observed::Unread => {
                         let waited = ended - began;
                         ensure!(!by_application, "an application's call failed after {waited:?}");
                         unanswered += 1;
@@ -168,19 +168,19 @@ async fn live(
     Ok(operations)
 }
 
-async fn read(client: &Client, id: &str) -> anyhow::Result<Seen> {
+async fn read(client: &Client, id: &str) -> anyhow::Result<Observed> {
     let request = GetNodeRequest { node: id.to_owned(), ..GetNodeRequest::default() };
     match client.get_node(request).await {
         Ok(node) => {
             let value = node.spec.unwrap_or_default().description;
-            Ok(Seen::Read { version: node.version, value })
+            Ok(Observed::Read { version: node.version, value })
         }
-        Err(Error::Unreachable { .. }) => Ok(Seen::Unread),
+        Err(Error::Unreachable { .. }) => Ok(Observed::Unread),
         Err(refused) => Err(refused).context("a read"),
     }
 }
 
-async fn write(client: &Client, id: &str, value: String) -> anyhow::Result<Seen> {
+async fn write(client: &Client, id: &str, value: String) -> anyhow::Result<Observed> {
     let command_id = Uuid::new_v4().to_string();
     let request = UpdateNodeRequest {
         command_id: command_id.clone(),
@@ -190,8 +190,8 @@ async fn write(client: &Client, id: &str, value: String) -> anyhow::Result<Seen>
         ..UpdateNodeRequest::default()
     };
     match client.update_node(request).await {
-        Ok(node) => Ok(Seen::Written { command_id, version: node.version }),
-        Err(Error::Unreachable { .. }) => Ok(Seen::Unanswered { command_id }),
+        Ok(node) => Ok(Observed::Written { command_id, version: node.version }),
+        Err(Error::Unreachable { .. }) => Ok(Observed::Unanswered { command_id }),
         Err(refused) => Err(refused).context("a write"),
     }
 }
@@ -222,27 +222,28 @@ impl History {
     }
 }
 
-/// Whether an order exists that keeps to history and to time: what ended before something else began took effect before.
+/// Checks that the history's order respects real time: an operation that ended before another began
+/// must take effect first.
 fn check(history: &History, operations: &[Operation]) -> anyhow::Result<()> {
     let mut placed = Vec::new();
     for operation in operations {
         let (place, is_write, ended) = match &operation.seen {
-            Seen::Read { version, value } => {
+            Observed::Read { version, value } => {
                 let held = history.values.range(..=version).next_back().map(|(_, value)| value);
                 ensure!(held == Some(value), "`{value}` was read, version {version} has {held:?}");
                 (*version, false, Some(operation.ended))
             }
-            Seen::Written { command_id, version } => {
+            Observed::Written { command_id, version } => {
                 let place = history.versions.get(command_id);
                 let place = *place.with_context(|| format!("write {command_id} was lost"))?;
                 ensure!(place <= *version, "acknowledged at version {version}, done at {place}");
                 (place, true, Some(operation.ended))
             }
-            Seen::Unanswered { command_id } => match history.versions.get(command_id) {
+            Observed::Unanswered { command_id } => match history.versions.get(command_id) {
                 Some(place) => (*place, true, None),
                 None => continue,
             },
-            Seen::Unread => continue,
+            Observed::Unread => continue,
         };
         placed.push((operation.began, ended, place, is_write));
     }
@@ -251,7 +252,7 @@ fn check(history: &History, operations: &[Operation]) -> anyhow::Result<()> {
     ends.sort_unstable();
     placed.sort_unstable_by_key(|(began, ..)| *began);
     let mut ends = ends.into_iter().peekable();
-    // The latest place of all that had ended.
+    // The latest position among the completed operations.
     let mut reached = 0;
     for (began, _, place, is_write) in placed {
         while let Some((_, ended_place)) = ends.next_if(|(ended, _)| *ended < began) {
@@ -279,21 +280,21 @@ mod tests {
         }
     }
 
-    fn at(base: Instant, milliseconds: (u64, u64), seen: Seen) -> Operation {
+    fn at(base: Instant, milliseconds: (u64, u64), seen: Observed) -> Operation {
         let at = |milliseconds| base + Duration::from_millis(milliseconds);
         let (began, ended) = (at(milliseconds.0), at(milliseconds.1));
         Operation { register: 0, by_application: false, began, ended, seen }
     }
 
-    fn read(version: u64) -> Seen {
-        Seen::Read { version, value: version.to_string() }
+    fn read(version: u64) -> Observed {
+        Observed::Read { version, value: version.to_string() }
     }
 
-    fn written(version: u64) -> Seen {
-        Seen::Written { command_id: version.to_string(), version }
+    fn written(version: u64) -> Observed {
+        Observed::Written { command_id: version.to_string(), version }
     }
 
-    fn complaint(operations: &[((u64, u64), Seen)]) -> Option<String> {
+    fn complaint(operations: &[((u64, u64), Observed)]) -> Option<String> {
         let base = Instant::now();
         let operations: Vec<_> =
             operations.iter().map(|(time, seen)| at(base, *time, seen.clone())).collect();
@@ -301,14 +302,14 @@ mod tests {
     }
 
     #[test]
-    fn what_one_copy_could_have_shown_is_accepted() {
-        let unanswered = Seen::Unanswered { command_id: "3".to_owned() };
-        let lost = Seen::Unanswered { command_id: "9".to_owned() };
+    fn accepts_linearizable_history() {
+        let unanswered = Observed::Unanswered { command_id: "3".to_owned() };
+        let lost = Observed::Unanswered { command_id: "9".to_owned() };
         assert_eq!(
             complaint(&[
                 ((0, 10), written(1)),
                 ((5, 15), read(1)),
-                // While it is written, old and new may be seen.
+                // During a write, either value may be read.
                 ((20, 40), written(2)),
                 ((21, 25), read(1)),
                 ((26, 30), read(2)),
@@ -322,27 +323,27 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_read_is_found() {
+    fn detects_stale_read() {
         let found = complaint(&[((0, 10), written(2)), ((11, 20), read(1))]);
         assert_eq!(found.unwrap(), "version 1 was read after 2 had been seen");
-        // Also one that is stale only beside what another reader saw.
+        // A read is also stale if an earlier read saw a newer value.
         let found = complaint(&[((0, 50), written(2)), ((5, 10), read(2)), ((11, 20), read(1))]);
         assert_eq!(found.unwrap(), "version 1 was read after 2 had been seen");
     }
 
     #[test]
-    fn a_write_that_was_lost_or_came_before_its_time_is_found() {
+    fn detects_lost_or_reordered_write() {
         assert_eq!(complaint(&[((0, 10), written(4))]).unwrap(), "write 4 was lost");
         let found = complaint(&[((0, 10), read(2)), ((11, 20), written(2))]);
         assert_eq!(found.unwrap(), "version 2 was written after 2 had been seen");
-        let late = Seen::Unanswered { command_id: "1".to_owned() };
+        let late = Observed::Unanswered { command_id: "1".to_owned() };
         let found = complaint(&[((0, 10), read(2)), ((11, 20), late)]);
         assert_eq!(found.unwrap(), "version 1 was written after 2 had been seen");
     }
 
     #[test]
-    fn a_value_that_was_never_there_is_found() {
-        let never = Seen::Read { version: 2, value: "1".to_owned() };
+    fn detects_read_of_unwritten_value() {
+        let never = Observed::Read { version: 2, value: "1".to_owned() };
         assert!(complaint(&[((0, 10), never)]).unwrap().contains("version 2 has Some(\"2\")"));
     }
 }
