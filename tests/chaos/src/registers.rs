@@ -134,8 +134,8 @@ impl Registers {
         }
         ensure!(reads > 0 && writes > 0, "nothing was read or nothing was written");
         println!(
-            "{reads} reads and {writes} writes ({unanswered} more unanswered by the only member asked) are linearizable; \
-             none of {by_applications} calls to whichever member answers has failed"
+            "{reads} reads and {writes} writes ({unanswered} more timed out on single-member clients) are linearizable; \
+             none of {by_applications} calls with failover has failed"
         );
         Ok(())
     }
