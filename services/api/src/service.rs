@@ -428,7 +428,7 @@ async fn run(
     tasks.shutdown().await;
     http.shutdown().await;
     if !server.is_finished() && tokio::time::timeout(GRACE, &mut server).await.is_err() {
-        tracing::warn!("calls in progress were cut off");
+        tracing::warn!("shutdown cancelled calls in progress");
         server.abort();
     }
     ledger.shutdown().await;

@@ -51,6 +51,6 @@ async fn expire(api: &Api, conductor: ConductorId, incarnation: Incarnation) {
         Err(failure) => Err(failure),
     };
     if let Err(error) = expired {
-        tracing::warn!(conductor.id = %conductor, %error, "it could not be expired yet");
+        tracing::warn!(conductor.id = %conductor, %error, "cannot expire the conductor yet");
     }
 }

@@ -49,8 +49,12 @@ pub(crate) fn monitor(api: &Arc<Api>, commands: &CommandMetrics) -> Monitor {
     let gauges = ScrapedGauges::default();
     let r = &mut registry;
     let CommandMetrics { commands, commit_seconds } = commands.clone();
-    r.register("commands", "Commands that this member put to the ledger", commands);
-    r.register("commit_seconds", "From a proposal until it was applied here", commit_seconds);
+    r.register("commands", "Commands that this member proposed", commands);
+    r.register(
+        "commit_seconds",
+        "Time from a proposal until this member applied it",
+        commit_seconds,
+    );
     gauges.register(r);
     api.guard.refused().register(r);
     let (asked, told) = (Arc::clone(api), Arc::clone(api));
@@ -98,7 +102,7 @@ impl ScrapedGauges {
         r.register("nodes_waiting", "Nodes that wait for something", self.waiting.clone());
         r.register(
             "nodes_waiting_late",
-            "Those past half of the time that their wait may take",
+            "Waiting nodes past half of their timeout",
             self.late.clone(),
         );
         r.register(
@@ -108,10 +112,10 @@ impl ScrapedGauges {
         );
         r.register(
             "conductors",
-            "Conductors that ever registered, by how they stand",
+            "Conductors that ever registered, by state",
             self.conductors.clone(),
         );
-        r.register("rollouts", "Rollouts that are kept, by how they stand", self.rollouts.clone());
+        r.register("rollouts", "Rollouts that are kept, by state", self.rollouts.clone());
     }
 
     fn status(&self, status: &Status) {

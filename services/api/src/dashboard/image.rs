@@ -109,7 +109,7 @@ fn lines(held: &[CacheContents]) -> Vec<Line<'_>> {
 fn table(lines: &[Line<'_>], caches: usize) -> Markup {
     html! {
         section.panel {
-            @if lines.is_empty() { p.note { "None is prepared. The first deployment of an image prepares it; so does: bessemer image prepare IMAGE" } } @else {
+            @if lines.is_empty() { p.note { "No images are prepared. Deploy one, or run: bessemer image prepare IMAGE" } } @else {
                 div.scroll tabindex="0" { table {
                     thead { tr {
                         th { "Image" } th { "Source" } th { "Format" } th.right { "Source size" } th.right { "Raw" } th.right { "Stored" }
@@ -184,7 +184,7 @@ fn preparing(preparing: &BTreeMap<&str, Preparing>) -> Markup {
         section.panel {
             h2 { "Being prepared" }
             div.scroll tabindex="0" { table {
-                thead { tr { th { "Source" } th.right { "Nodes that wait" } th { "Progress" } } }
+                thead { tr { th { "Source" } th.right { "Waiting nodes" } th { "Progress" } } }
                 tbody { @for (source, image) in preparing { tr {
                     td.break { code { (source) } }
                     td.right { (layout::grouped(image.nodes as u64)) }

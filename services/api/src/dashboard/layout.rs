@@ -111,7 +111,7 @@ fn document(title: &str, scripts: &[&str], live: Option<&str>, body: &Markup) ->
                 @for script in scripts { script src=(assets::url(script)) defer {} }
             }
             body data-live=[live] {
-                a.skip href="#main" { "To the content" }
+                a.skip href="#main" { "Skip to content" }
                 (body)
             }
         }
@@ -141,7 +141,7 @@ pub(super) fn standing(api: &Api) -> Section {
         html! {
             div.standing title=(title) {
                 @if let Err(reason) = health::check_serving(&status) {
-                span.chip.failed { "member " (status.member_id) ": " (reason) "; this may be old, and nothing can be changed" }
+                span.chip.failed { "member " (status.member_id) ": " (reason) "; this may be stale, and nothing can be changed" }
             } @else {
                     span.note { "member " (status.member_id) " " (role) }
                     span.note { "revision " (grouped(revision.0)) }

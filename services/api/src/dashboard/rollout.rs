@@ -247,7 +247,7 @@ fn summary(rollout: &v1::Rollout, status: &v1::RolloutStatus) -> Markup {
         section.panel {
             (facts(vec![
                 ("What", text(&what(rollout))),
-                ("Asked for by", text(&status.created_by)),
+                ("Requested by", text(&status.created_by)),
                 ("Begun", ago(metadata(rollout).created_at.as_ref())),
                 ("Succeeded", html! { (status.succeeded_count) }),
                 ("Failed", html! { (status.failed_count) ", at most " (status.failed_max) }),

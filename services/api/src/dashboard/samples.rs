@@ -146,9 +146,9 @@ impl Samples {
         let latency = if now(&count) > 0.0 {
             format!("half within {:.1} ms, 99 % within {:.1} ms", now(&half), now(&slow))
         } else {
-            "no command now".to_owned()
+            "no recent commands".to_owned()
         };
-        let rate = format!("{:.1} in a second now, by way of this member", now(&count));
+        let rate = format!("{:.1} per second through this member", now(&count));
         let lines = [
             Line { name: "99 %", class: "busy", values: slow },
             Line { name: "half", class: "active", values: half },

@@ -161,7 +161,7 @@ fn advice(state: &ClusterState, node: &Node) -> &'static str {
         return "Start a conductor with that group and hardware type, or resume one that is drained";
     };
     if state.claimant(node) != Some(owner) {
-        return "Comes by itself within seconds; if not, read that conductor's log";
+        return "This should end within seconds; if not, read that conductor's log";
     }
     if node.power.request.is_some() || !node.management.requests.is_empty() {
         return "Read the last error: is the BMC reachable, and its login right?";
@@ -177,7 +177,7 @@ fn advice(state: &ClusterState, node: &Node) -> &'static str {
 
 fn step_advice(step: &Step) -> &'static str {
     match step {
-        Step::PrepareImage => "See Images: the image cache's log has the source's answers",
+        Step::PrepareImage => "See Images: the image cache's log has the source's responses",
         Step::Hold(_) => "Unhold the node when the work on it is done, or abort",
         Step::Wait(_) => "Nothing: the step ends by itself",
         Step::WaitForBoot(_) | Step::RunInstaller | Step::TearDownInstaller => {
@@ -189,7 +189,7 @@ fn step_advice(step: &Step) -> &'static str {
         Step::WriteImage => {
             "The agent tries its sources until the deadline; check its transfer rate"
         }
-        Step::EraseDevices => "Overwriting takes hours; abort stops it between two pieces",
+        Step::EraseDevices => "Overwriting takes hours; abort can interrupt it",
         Step::DeleteVolumes | Step::CreateVolumes => "Look at the BMC's job queue",
         step if step.boots_agent() => {
             "Look at the machine's console; it is power-cycled when no agent calls"

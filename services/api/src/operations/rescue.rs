@@ -27,13 +27,13 @@ pub(crate) async fn hash(password: String) -> Result<String, Failure> {
         return refuse("holds a line break or a zero byte, which cannot be typed");
     }
     let hashed = tokio::task::spawn_blocking(move || {
-        let params = Params::new(ROUNDS).expect("crypt(3) takes so many rounds");
+        let params = Params::new(ROUNDS).expect("the number of rounds is valid");
         let random = bessemer_random::bytes::<SALT_BYTES>();
         let hasher = ShaCrypt::new(Algorithm::Sha512Crypt, params);
         let hash = hasher.hash_password_with_salt(password.as_bytes(), &random);
-        hash.expect("crypt(3) takes such a salt").to_string()
+        hash.expect("the salt is valid").to_string()
     });
-    Ok(hashed.await.expect("hashing is not cut off"))
+    Ok(hashed.await.expect("the hashing task completes"))
 }
 
 #[cfg(test)]

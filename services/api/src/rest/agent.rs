@@ -146,7 +146,7 @@ pub(super) async fn heartbeat(
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text)),
         // The value may be a secret.
-        Some(_) => Err(Fault::bad_request(format!("{field} is not a text"))),
+        Some(_) => Err(Fault::bad_request(format!("{field} is not a string"))),
     };
     let heartbeat = v1::RelayHeartbeatRequest {
         node_id: node,

@@ -18,7 +18,7 @@ pub(super) fn ok(body: &impl Serialize) -> Response {
 }
 
 pub(super) fn with(status: StatusCode, body: &impl Serialize) -> Response {
-    written(status, serde_json::to_string(body).expect("keys are texts"))
+    written(status, serde_json::to_string(body).expect("keys are strings"))
 }
 
 /// A response whose body is already serialized.

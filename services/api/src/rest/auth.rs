@@ -145,7 +145,7 @@ pub(super) async fn authenticate(
         return fault.before_resource().into_response();
     }
     if !parts.method.is_safe() && is_own(&parts.headers) == Some(false) {
-        let message = "a browser sent this for a page of another site, and nothing was done";
+        let message = "cross-site browser requests are not allowed";
         let fault = Fault::new(StatusCode::FORBIDDEN, "CROSS_ORIGIN", message);
         return fault.before_resource().into_response();
     }

@@ -50,7 +50,7 @@ impl<S: Send + Sync> FromRequest<S> for Body {
             if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE {
                 return Fault::too_large(bytes_max);
             }
-            Fault::bad_request(format!("the body did not arrive: {rejection}"))
+            Fault::bad_request(format!("cannot read the body: {rejection}"))
         })
     }
 }

@@ -70,7 +70,7 @@ impl Fault {
     }
 
     pub(super) fn unauthorized() -> Self {
-        let message = "user name and password are required, and must be those of the service";
+        let message = "a valid user name and password are required";
         let fault = Self::new(StatusCode::UNAUTHORIZED, "UNAUTHENTICATED", message);
         Self { before_resource: true, ..fault }
     }

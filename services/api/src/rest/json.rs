@@ -39,7 +39,7 @@ impl Json {
 
     /// Adds any value.
     pub(super) fn value(&mut self, value: &impl Serialize) -> &mut Self {
-        serde_json::to_writer(&mut self.0, value).expect("keys are texts");
+        serde_json::to_writer(&mut self.0, value).expect("keys are strings");
         self
     }
 

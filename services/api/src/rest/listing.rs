@@ -42,7 +42,7 @@ impl<T> Resource<T> {
         }
         let columns = match names {
             Some(_) if detailed || detail == Some(true) => {
-                let message = "`fields` and `detail` exclude one another";
+                let message = "`fields` and `detail` are mutually exclusive";
                 return Err(Fault::bad_request(message));
             }
             Some(names) => self.named(&names, version)?,
@@ -57,7 +57,7 @@ impl<T> Resource<T> {
         let sort_key = query.take("sort_key").filter(|key| key != "id");
         let sort = sort_key.map(|key| self.field(&key, "sort_key", version)).transpose()?;
         if let Some(field) = sort.filter(|field| !field.sortable) {
-            let message = format!("sort_key `{}` cannot be sorted by", field.name);
+            let message = format!("sort_key `{}` is not sortable", field.name);
             return Err(Fault::bad_request(message));
         }
         let descending = match query.take("sort_dir").as_deref() {

@@ -58,7 +58,7 @@ impl Patch {
             .map_err(|error| Fault::bad_request(format!("the patch cannot be applied: {error}")))?;
         match after {
             Value::Object(after) => Ok(after),
-            _ => Err(Fault::bad_request("the patch replaces the resource by something else")),
+            _ => Err(Fault::bad_request("the patched resource is not an object")),
         }
     }
 }
@@ -87,7 +87,7 @@ fn check(operation: &PatchOperation) -> Result<(), Fault> {
         _ if path.count() > DEPTH_MAX => wrong(&format!("goes deeper than {DEPTH_MAX} levels at")),
         PatchOperation::Add(_) | PatchOperation::Remove(_) | PatchOperation::Replace(_) => Ok(()),
         PatchOperation::Move(_) | PatchOperation::Copy(_) | PatchOperation::Test(_) => {
-            wrong("has another operation than add, replace and remove at")
+            wrong("has an operation other than add, replace or remove at")
         }
     }
 }

@@ -37,7 +37,7 @@ pub(super) async fn replace(
     body: Body,
 ) -> Result<StatusCode, Fault> {
     let given = match Fields(body.object()?).get("traits") {
-        Value::Null => return Err(Fault::bad_request("traits is required: a list of texts")),
+        Value::Null => return Err(Fault::bad_request("traits is required: a list of strings")),
         given => texts("traits", given)?,
     };
     change(&rest, &asked, &runbook, &body, |traits| traits.clone_from(&given)).await

@@ -43,7 +43,7 @@ impl FieldValue<'_> {
     pub(super) fn into_value(self) -> Value {
         match self {
             Self::Made(value) => value,
-            other => serde_json::to_value(other).expect("keys are texts"),
+            other => serde_json::to_value(other).expect("keys are strings"),
         }
     }
 }
@@ -157,7 +157,7 @@ fn ironic_time(at: Timestamp) -> String {
     if since.subsec_micros() == 0 {
         text.drain(19..26);
     }
-    String::from_utf8(text).expect("digits and marks")
+    String::from_utf8(text).expect("a timestamp is ASCII")
 }
 
 /// The `self` and `bookmark` links of every Ironic resource.

@@ -14,7 +14,7 @@ pub(super) fn text(field: &str, value: &Value) -> Result<String, Fault> {
     match value {
         Value::Null => Ok(String::new()),
         Value::String(text) => Ok(text.clone()),
-        other => Err(Fault::bad_request(format!("{field} `{other}` is not a text"))),
+        other => Err(Fault::bad_request(format!("{field} `{other}` is not a string"))),
     }
 }
 

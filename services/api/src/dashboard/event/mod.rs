@@ -55,8 +55,8 @@ pub(super) async fn page(
             (older(&found, &fields))
         }
         p.note {
-            a href=(format!("/events.jsonl?{}", query(&fields, None))) { "These as JSON lines" } ", secrets masked, at most " (EXPORTED_MAX)
-            ". All of history, with the hashes that prove it: " code { "bessemer event export FILE" }
+            a href=(format!("/events.jsonl?{}", query(&fields, None))) { "Export as JSON lines" } ", secrets masked, at most " (EXPORTED_MAX)
+            ". For the full history with its hash chain: " code { "bessemer event export FILE" }
         }
     };
     let page = Page { tab: Tab::Events, title: "Events", live: None, scripts: &[] };
@@ -117,7 +117,7 @@ const KINDS: [&str; 8] = [
 
 fn table(found: &Found, fields: &Fields) -> Markup {
     html! {
-        @if found.events.is_empty() { p.note { "No event is so." } } @else {
+        @if found.events.is_empty() { p.note { "No events match." } } @else {
             div.scroll tabindex="0" { table.history {
                 thead { tr { th.right { "Revision" } th { "When (UTC)" } th { "Subject" } th { "Type" } th { "What" } th { "Who" } } }
                 tbody { @for (record, stored) in &found.events { tr {

@@ -74,7 +74,7 @@ pub(super) fn waiting(known: &NodeData) -> Markup {
             h2 { "Waiting for " (wait.what) }
             p.note {
                 "for " (lasting(wait.since.as_ref()))
-                @if wait.until.is_some() { ", given up " (until(wait.until.as_ref())) } @else { "; nothing bounds this" }
+                @if wait.until.is_some() { ", times out " (until(wait.until.as_ref())) } @else { "; no deadline" }
                 @if !status.conductor.is_empty() { ", driven by conductor " b { (status.conductor) } }
                 @if let Some(claim) = &status.claim { ", epoch " (claim.epoch) }
             }
@@ -103,7 +103,7 @@ fn bytes(progress: &v1::Progress) -> Markup {
                 @if let Some(left) = quantity::remaining(done, total, rate) { ", " (quantity::duration(left)) " left" }
                 @if progress.wire_bytes > 0 { " · " (quantity::bytes(progress.wire_bytes)) " on the wire" }
             }
-            @if !progress.disk_map.is_empty() { (chart::strip("What is written of the disk, from its start", &progress.disk_map)) }
+            @if !progress.disk_map.is_empty() { (chart::strip("Written regions of the disk", &progress.disk_map)) }
         }
     }
 }
@@ -202,7 +202,7 @@ fn deployment(deployment: &v1::Deployment) -> Markup {
                 ("Interface", text(&spec.deploy_interface)),
                 ("Download", text(&spec.image_download_source)),
                 ("Root device hints", text(&hints.join(", "))),
-                ("Asked for", ago(deployment.requested_at.as_ref())),
+                ("Requested", ago(deployment.requested_at.as_ref())),
             ]))
             @if let Some(resolved) = &deployment.image {
                 h3 { "Prepared image" }

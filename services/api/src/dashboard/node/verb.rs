@@ -69,18 +69,18 @@ impl Action {
             }
             Self::Provision(Verb::Deploy) => "The root disk is overwritten with the image.",
             Self::Provision(Verb::Rebuild) => {
-                "The root disk is overwritten with the image again; what it holds now is lost."
+                "The root disk is overwritten with the image again; its current data is lost."
             }
             Self::Provision(Verb::Undeploy) => {
                 "The machine is powered off, and its disks are erased unless cleaning is disabled \
                  for the node. What runs on it is lost."
             }
-            Self::Provision(Verb::Clean) => "What is on the disks is lost.",
+            Self::Provision(Verb::Clean) => "The data on the disks is lost.",
             Self::Provision(Verb::Rescue | Verb::Inspect) | Self::Reboot => {
-                "What runs on the machine is cut off; its disks are left as they are."
+                "The running system is stopped; its disks are not changed."
             }
-            Self::Provision(Verb::Service) => "What runs on the machine may be cut off.",
-            Self::PowerOff => "The machine is switched off at once, as by its button.",
+            Self::Provision(Verb::Service) => "The running system may be interrupted.",
+            Self::PowerOff => "The machine is powered off at once, without a shutdown.",
             Self::Delete => {
                 "The node, its ports and its BMC login are removed. The machine is left as it is."
             }

@@ -94,7 +94,7 @@ pub(in crate::dashboard) async fn finish_sign_in(
     });
     let Some((_, verifier, page)) = kept.filter(|(state, ..)| *state == callback.state) else {
         let problem =
-            "this browser did not begin to sign in here, or more than ten minutes ago; begin again";
+            "this browser did not begin to sign in here within the last ten minutes; sign in again";
         return refused(&dashboard, StatusCode::BAD_REQUEST, problem);
     };
     if let Some(error) = callback.error {

@@ -151,15 +151,15 @@ fn certificate(
     now: SystemTime,
 ) {
     let Some(expires_at) = expires_at.and_then(|at| SystemTime::try_from(*at).ok()) else { return };
-    let advice = "`bessemer pki issue` makes a new one; it is taken as soon as the file is there";
+    let advice = "`bessemer pki issue` issues a new one, which is loaded without a restart";
     match expires_at.duration_since(now) {
         Ok(left) if left < RENEW_BEFORE => {
             let left = quantity::duration(left);
-            subject.warn(format!("the certificate of {whose} ends in {left}"), advice);
+            subject.warn(format!("the certificate of {whose} expires in {left}"), advice);
         }
         Ok(_) => {}
         Err(_) => {
-            subject.problem(format!("the certificate of {whose} has ended"), advice);
+            subject.problem(format!("the certificate of {whose} has expired"), advice);
         }
     }
 }
@@ -206,16 +206,19 @@ fn members(seen: &Observations) -> Vec<Finding> {
         let advice = if seen.has_hosts {
             "add two hosts: `bessemer host join-token`, then `bessemer init --join` there"
         } else {
-            "`bessemer cluster add` and `promote` make it three"
+            "add two voters with `bessemer cluster add` and `promote`"
         };
         subject.warn(message, advice);
     } else if answering == majority {
-        let message = format!(
-            "{answering} of {count} voters answer: one more that is lost stops the cluster"
-        );
+        let message =
+            format!("{answering} of {count} voters answer: one more failure stops the cluster");
         subject.warn(
             message,
-            if answering == count { "an odd number of voters bears more" } else { "" },
+            if answering == count {
+                "use an odd number of voters for better fault tolerance"
+            } else {
+                ""
+            },
         );
     }
     let said = || seen.members.iter().filter_map(|seen| seen.said.as_ref().ok());
@@ -613,8 +616,8 @@ mod tests {
                     seen.conductors[1].condition = Some(condition);
                 },
                 vec![
-                    (Warning, "the certificate of member 1 ends in 3d"),
-                    (Problem, "the certificate of conductor c2 has ended"),
+                    (Warning, "the certificate of member 1 expires in 3d"),
+                    (Problem, "the certificate of conductor c2 has expired"),
                     (Warning, "c2 has had events to publish for 1m"),
                 ],
             ),

@@ -30,7 +30,7 @@ impl Filter {
         if let (Some(named), Some(node)) = (&named, &node)
             && named != node
         {
-            let reason = format!("is another subject than `{node}`, which filter.node names");
+            let reason = format!("differs from `{node}`, which filter.node names");
             return Err(Invalid::new("filter.subject", &wanted.subject, reason).into());
         }
         Ok(Self { subject: named.or(node), types: wanted.types.into_iter().collect() })

@@ -34,7 +34,7 @@ pub(crate) fn read(given: &Value) -> Result<Option<v1::ConfigDrive>, Malformed> 
         Value::String(text) => volume(text.clone().into_bytes()).map(Some),
         Value::Object(documents) if documents.is_empty() => Ok(None),
         Value::Object(documents) => of_documents(documents).map(Some),
-        _ => Err(wrong("is neither a text nor an object")),
+        _ => Err(wrong("is neither a string nor an object")),
     }
 }
 
@@ -61,7 +61,7 @@ fn of_documents(documents: &JsonMap) -> Result<v1::ConfigDrive, Malformed> {
             Some(structured @ (Value::Object(_) | Value::Array(_))) => {
                 structured.to_string().into_bytes()
             }
-            Some(_) => return Err(wrong("has a user_data that is neither a text nor an object")),
+            Some(_) => return Err(wrong("has a user_data that is neither a string nor an object")),
         },
         vendor_data: object("vendor_data")?,
         files: Vec::new(),
@@ -90,7 +90,7 @@ pub(crate) fn volume(mut given: Vec<u8>) -> Result<v1::ConfigDrive, Malformed> {
     })?;
     let object = |path: &str| -> Result<Option<JsonMap>, Malformed> {
         let object = files.get(path).map(|bytes| serde_json::from_slice(bytes));
-        object.transpose().map_err(|error| wrong(&format!("has a {path} that is wrong: {error}")))
+        object.transpose().map_err(|error| wrong(&format!("has an invalid {path}: {error}")))
     };
     if !files.keys().any(|path| path.starts_with("openstack/latest/")) {
         return Err(wrong(&format!("has no file {META_DATA} or {USER_DATA}")));

@@ -276,7 +276,7 @@ fn root_device(node: &Node) -> Result<BTreeMap<String, String>, Malformed> {
         Value::String(text) => Ok((hint.clone(), text.clone())),
         Value::Number(number) => Ok((hint.clone(), number.to_string())),
         Value::Bool(flag) => Ok((hint.clone(), flag.to_string())),
-        other => Err(Malformed(format!("{field}/{hint} `{other}` is not a text or a number"))),
+        other => Err(Malformed(format!("{field}/{hint} `{other}` is not a string or a number"))),
     };
     hints.iter().map(text).collect()
 }
@@ -297,7 +297,7 @@ impl Info<'_> {
         match self.0.get(key) {
             None | Some(Value::Null) => Ok(String::new()),
             Some(Value::String(text)) => Ok(text.clone()),
-            Some(other) => Err(Self::wrong(key, other, "a text")),
+            Some(other) => Err(Self::wrong(key, other, "a string")),
         }
     }
 

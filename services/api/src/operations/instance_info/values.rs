@@ -18,7 +18,7 @@ pub(crate) fn texts(field: &str, value: &Value) -> Result<Vec<String>, Malformed
         return Ok(Vec::new());
     }
     serde_json::from_value(value.clone())
-        .map_err(|_| Malformed(format!("{field} `{value}` is not a list of texts")))
+        .map_err(|_| Malformed(format!("{field} `{value}` is not a list of strings")))
 }
 
 /// An integer, or a string that holds one.

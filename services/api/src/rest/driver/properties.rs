@@ -16,8 +16,8 @@ const FAKE: &[Property] = &[
 const IPMI: &[Property] = &[
     ("ipmi_address", "Host name or address of the BMC. Required."),
     ("ipmi_port", "Its UDP port; 623 by default. Optional."),
-    ("ipmi_username", "Name of the login. Optional."),
-    ("ipmi_password", "Its password. Optional."),
+    ("ipmi_username", "BMC user name. Optional."),
+    ("ipmi_password", "BMC password. Optional."),
     ("ipmi_cipher_suite", "By default 17, or 3 if the BMC lacks that. Optional."),
     ("ipmi_protocol_version", "2.0 (the default) or 1.5. Optional."),
     ("ipmi_hex_kg_key", "The BMC key for two-key authentication, in hexadecimal. Optional."),
@@ -33,12 +33,12 @@ const IPMI: &[Property] = &[
 const REDFISH: &[Property] = &[
     ("redfish_address", "The BMC, such as https://10.0.7.1. Required."),
     ("redfish_system_id", "Path of the machine, where the BMC has several. Optional."),
-    ("redfish_username", "Name of the login. Optional."),
-    ("redfish_password", "Its password. Optional."),
+    ("redfish_username", "BMC user name. Optional."),
+    ("redfish_password", "BMC password. Optional."),
     ("redfish_auth_type", "auto (the default), session or basic. Optional."),
     (
         "redfish_verify_ca",
-        "true (the default), false, sha256:FINGERPRINT, or a PEM file of the conductor's. Optional.",
+        "true (the default), false, sha256:FINGERPRINT, or a PEM file on the conductor. Optional.",
     ),
     ("redfish_connect_timeout", "Timeout for a connection, in seconds. Optional."),
     ("redfish_request_timeout", "Timeout for a request, in seconds. Optional."),
@@ -55,21 +55,21 @@ const REDFISH: &[Property] = &[
 const NETWORK_BOOT: &[Property] = &[
     ("deploy_kernel", "URL of the deploy ramdisk's kernel, in place of the conductor's. Optional."),
     ("deploy_ramdisk", "URL of the deploy ramdisk, with deploy_kernel. Optional."),
-    ("kernel_append_params", "More words for that kernel's command line. Optional."),
+    ("kernel_append_params", "Additional kernel command line parameters. Optional."),
 ];
 
 const DEPLOY: &[Property] = &[
     ("image_download_source", "local (the image cache), http or swift. Optional."),
     ("image_pull_secret", "Login of registries, where instance_info has none. Optional."),
-    ("ansible_deploy_playbook", "Name of a playbook of the conductor's. Optional."),
-    ("ansible_deploy_username", "Who Ansible logs in as. Optional."),
+    ("ansible_deploy_playbook", "Name of a playbook on the conductor. Optional."),
+    ("ansible_deploy_username", "The user that Ansible logs in as. Optional."),
     ("ansible_python_interpreter", "Ansible's variable of that name. Optional."),
 ];
 
 /// Keys of an array in `target_raid_config`.
 pub(super) const LOGICAL_DISK: [Property; 5] = [
     ("raid_level", "0, 1, 5, 6 or 1+0. Required."),
-    ("size_gb", "Size in GiB, or MAX for all that its disks have. Required."),
+    ("size_gb", "Size in GiB, or MAX for all available space. Required."),
     ("controller", "software, or the name of a RAID controller. Optional."),
     (
         "physical_disks",

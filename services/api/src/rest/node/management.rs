@@ -101,7 +101,7 @@ fn check_indicator(name: &str) -> Result<(), Fault> {
     if name == INDICATOR {
         return Ok(());
     }
-    Err(Fault::bad_request(format!("indicator `{name}` is not known; there is `{INDICATOR}`")))
+    Err(Fault::bad_request(format!("indicator `{name}` is not known; available: `{INDICATOR}`")))
 }
 
 /// `PUT /v1/nodes/{node}/states/boot_mode`

@@ -351,7 +351,7 @@ pub(super) async fn set_maintenance(
     let reason = match body.optional_object()?.remove("reason") {
         None | Some(Value::Null) => String::new(),
         Some(Value::String(reason)) => reason,
-        Some(other) => return Err(Fault::bad_request(format!("reason `{other}` is not a text"))),
+        Some(other) => return Err(Fault::bad_request(format!("reason `{other}` is not a string"))),
     };
     maintain(&rest, &asked, &node, &body, Some(reason)).await
 }

@@ -296,7 +296,7 @@ impl ProvisionCall<'_> {
     fn rescue(&self, password: &Value) -> Result<v1::RescueNodeRequest, Fault> {
         let Value::String(password) = password else {
             // Do not echo the value, which is a secret whatever its type.
-            let message = "rescue_password is required for target `rescue`, and is a text";
+            let message = "rescue_password is required for target `rescue`, and must be a string";
             return Err(Fault::bad_request(message));
         };
         Ok(v1::RescueNodeRequest {
@@ -314,7 +314,7 @@ fn runbook(runbook: &Value, version: u16) -> Result<String, Fault> {
         Value::Null => Ok(String::new()),
         _ if version < RUNBOOK_SINCE => Err(Fault::since("runbook", RUNBOOK_SINCE)),
         Value::String(runbook) => Ok(runbook.clone()),
-        other => Err(Fault::bad_request(format!("runbook `{other}` is not a text"))),
+        other => Err(Fault::bad_request(format!("runbook `{other}` is not a string"))),
     }
 }
 
@@ -327,7 +327,7 @@ fn accepted(asked: &RequestContext, node: &str) -> Response {
 fn take_text(request: &mut Map<String, Value>, field: &str) -> Result<String, Fault> {
     match request.remove(field) {
         Some(Value::String(text)) => Ok(text),
-        Some(other) => Err(Fault::bad_request(format!("{field} `{other}` is not a text"))),
+        Some(other) => Err(Fault::bad_request(format!("{field} `{other}` is not a string"))),
         None => Err(Fault::bad_request(format!("{field} is required"))),
     }
 }

@@ -37,7 +37,7 @@ pub(in crate::rest) async fn replace(
     body: Body,
 ) -> Result<StatusCode, Fault> {
     asked.require("traits", SINCE)?;
-    let wrong = || Fault::bad_request("traits is required: a list of texts");
+    let wrong = || Fault::bad_request("traits is required: a list of strings");
     let Some(Value::Array(traits)) = body.object()?.remove("traits") else { return Err(wrong()) };
     let traits = traits.into_iter().map(|it| it.as_str().map(str::to_owned).ok_or_else(wrong));
     set(&rest, &asked, &node, &body, "spec.traits".to_owned(), traits.collect::<Result<_, _>>()?)

@@ -69,7 +69,7 @@ pub(in crate::rest) async fn attach(
     let mut message = v1::AttachVifRequest::default();
     message.vif = fields.text("id")?;
     if message.vif.is_empty() {
-        return Err(Fault::bad_request("id is required: that of the VIF"));
+        return Err(Fault::bad_request("id is required: the VIF's id"));
     }
     if has_vifs {
         message.command_id = asked.command_id(&body.0, "");
