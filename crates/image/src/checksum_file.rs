@@ -1,4 +1,4 @@
-//! Checksum files, as `sha256sum` and its kin write them and mirrors publish them.
+//! Parses checksum files in the formats of `sha256sum` and similar tools.
 
 use crate::digest::{Algorithm, Digest};
 
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn every_accepted_line_is_understood() {
+    fn parses_every_line_format() {
         let sha256 = digest(Algorithm::Sha256, 'a');
         for line in [
             sha256.clone(),
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn the_strongest_digest_wins_wherever_it_stands() {
+    fn selects_strongest_digest_in_any_order() {
         let lines = Algorithm::ALL.map(|algorithm| format!("{}  d", digest(algorithm, 'b')));
         let [weak, middle, strong] = &lines;
         let strongest = digest(Algorithm::Sha512, 'b');
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_and_files_that_are_none_are_refused() {
+    fn rejects_conflicting_digests_and_invalid_files() {
         let (one, two) = (digest(Algorithm::Sha256, '1'), digest(Algorithm::Sha256, '2'));
         assert!(matches!(
             found(&format!("{one}  d\n{two}  d"), "d"),
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn other_lines_may_be_in_latin_1() {
+    fn tolerates_latin_1_in_other_lines() {
         let digest = "a".repeat(64);
         let file = [b"# \xa9 Caf\xe9\n", digest.as_bytes(), b"  os.raw\nComment: \xe9\n"].concat();
         assert_eq!(find(&file, "os.raw").unwrap().to_string(), digest);

@@ -1,4 +1,4 @@
-//! Compression around a whole image, as publishers do it (`.img.xz`, `.qcow2.gz`).
+//! Whole-file compression (`.img.xz`, `.qcow2.gz`).
 
 use std::fmt;
 use std::io::{self, BufReader, Read};
@@ -8,19 +8,19 @@ use liblzma::stream::CONCATENATED;
 /// How a source is compressed as a whole.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Compression {
-    /// RFC 1952, several members too.
+    /// RFC 1952, including multi-member files.
     Gzip,
-    /// xz, several streams too.
+    /// Includes multi-stream files.
     Xz,
-    /// RFC 8878, several frames too.
+    /// RFC 8878, including multi-frame files.
     Zstd,
-    /// bzip2, several streams too.
+    /// Includes multi-stream files.
     Bzip2,
     /// The older format of xz's tools.
     Lzma,
 }
 
-/// What is read of the compressed source at once.
+/// The size of the input buffer.
 const READ_BYTES: usize = 256 << 10;
 
 /// Memory that a stream may demand of its decompressor. `xz -9` takes 65 MiB, `zstd -19` 8 MiB
@@ -40,8 +40,8 @@ impl Compression {
         }
     }
 
-    /// What a source compressed so holds. Its end is checked: a truncated or damaged source is an
-    /// error of kind `UnexpectedEof`, `InvalidData` or `InvalidInput`.
+    /// Returns a decompressing reader that verifies the trailer: a truncated or damaged source is
+    /// an error of kind `UnexpectedEof`, `InvalidData` or `InvalidInput`.
     ///
     /// # Errors
     ///

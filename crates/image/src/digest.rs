@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Algorithm {
-    /// 128 bits. Finds accidents, not attackers; Ironic still accepts it.
+    /// 128 bits. Detects corruption but not tampering. Ironic still accepts it.
     Md5,
     /// 256 bits.
     Sha256,
@@ -20,7 +20,7 @@ pub enum Algorithm {
 }
 
 impl Algorithm {
-    /// All of them, weakest first.
+    /// All algorithms, weakest first.
     pub const ALL: [Self; 3] = [Self::Md5, Self::Sha256, Self::Sha512];
 
     /// The name users write: `md5`, `sha256`, `sha512`.
@@ -75,33 +75,20 @@ impl FromStr for Algorithm {
     }
 }
 
-/// A text that is no digest or no algorithm.
+/// An error from parsing a digest or an algorithm name.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
 pub enum InvalidDigest {
     /// Not one of md5, sha256, sha512.
     #[error("digest algorithm `{name}` is not one of md5, sha256, sha512")]
-    UnknownAlgorithm {
-        /// What was given.
-        name: String,
-    },
+    UnknownAlgorithm { name: String },
     /// Not hexadecimal, or of a length that no known algorithm has.
     #[error(
         "`{text}` is not a digest: 32 (md5), 64 (sha256) or 128 (sha512) hexadecimal digits expected"
     )]
-    NotADigest {
-        /// What was given.
-        text: String,
-    },
+    NotADigest { text: String },
     /// Hexadecimal, but not as long as the named algorithm's digests.
     #[error("`{text}` has {digits} digits, a {algorithm} digest has {}", algorithm.digest_bytes() * 2)]
-    WrongLength {
-        /// What was given.
-        text: String,
-        /// How many digits that is.
-        digits: usize,
-        /// The algorithm it was said to be of.
-        algorithm: Algorithm,
-    },
+    WrongLength { text: String, digits: usize, algorithm: Algorithm },
 }
 
 /// A digest and its algorithm. Prints as lower-case hexadecimal.
@@ -113,14 +100,14 @@ pub struct Digest {
 }
 
 impl Digest {
-    /// A digest whose algorithm follows from its length. Upper and lower case are the same.
+    /// Parses case-insensitive hex and infers the algorithm from its length.
     pub fn parse(text: &str) -> Result<Self, InvalidDigest> {
         Algorithm::from_hex_length(text.len())
             .and_then(|algorithm| Self::from_hex(algorithm, text))
             .ok_or_else(|| InvalidDigest::NotADigest { text: text.to_owned() })
     }
 
-    /// A digest of a named algorithm. Upper and lower case are the same.
+    /// Parses case-insensitive hex as a digest of `algorithm`.
     pub fn parse_as(algorithm: Algorithm, text: &str) -> Result<Self, InvalidDigest> {
         if text.len() != algorithm.digest_bytes() * 2 {
             let digits = text.chars().count();
@@ -142,12 +129,10 @@ impl Digest {
         Self { algorithm, bytes }
     }
 
-    /// The algorithm.
     pub fn algorithm(&self) -> Algorithm {
         self.algorithm
     }
 
-    /// The digest's bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes[..self.algorithm.digest_bytes()]
     }
@@ -165,7 +150,7 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// Computes one digest over bytes given piece by piece.
+/// Computes a digest incrementally.
 #[derive(Clone, Debug)]
 pub struct Hasher(State);
 
@@ -187,7 +172,6 @@ impl fmt::Debug for State {
 }
 
 impl Hasher {
-    /// A hasher that has seen nothing.
     pub fn new(algorithm: Algorithm) -> Self {
         Self(match algorithm {
             Algorithm::Md5 => State::Md5(Md5::new()),
@@ -229,7 +213,7 @@ mod tests {
     ];
 
     #[test]
-    fn digests_are_the_published_ones_however_the_bytes_are_split() {
+    fn hashing_matches_test_vectors_for_any_split() {
         for (algorithm, expected) in ABC {
             let mut hasher = Hasher::new(algorithm);
             hasher.update(b"a");
@@ -240,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_algorithm_follows_from_the_length_and_case_does_not_matter() {
+    fn parse_infers_algorithm_and_ignores_case() {
         for (algorithm, text) in ABC {
             let digest = Digest::parse(&text.to_uppercase()).unwrap();
             assert_eq!(digest.algorithm(), algorithm);
@@ -249,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_digest_is_refused_with_what_was_given() {
+    fn rejects_invalid_digest_and_quotes_input() {
         let sha1 = "a9993e364706816aba3e25717850c26c9cd0d89d";
         assert!(Digest::parse(sha1).unwrap_err().to_string().contains(sha1));
         assert!(Digest::parse(&"g".repeat(64)).is_err());
@@ -267,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn the_raw_digest_follows_ironics_rule() {
+    fn raw_digest_follows_ironics_rule() {
         use Algorithm::{Md5, Sha256, Sha512};
         for (given, source_is_raw, expected) in [
             (None, false, Sha256),

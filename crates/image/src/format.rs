@@ -1,4 +1,4 @@
-//! What a source image is, by its content and never by its name.
+//! Detects a source image's format from its content, never from its name.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,8 +10,8 @@ use crate::compression::Compression;
 /// The `disk_format` with which a conductor has an image cache store a file unchanged: a kernel, an ISO or a container's blob.
 pub const VERBATIM: &str = "file";
 
-/// How much of a source's beginning [`probe`] wants, in bytes: up to ISO 9660's first volume
-/// descriptor at 32 KiB, the farthest mark it looks at. A shorter source is probed as it is.
+/// The prefix length that [`probe`] needs. It covers the farthest signature, ISO 9660's first
+/// volume descriptor at 32 KiB. A shorter source is probed whole.
 pub const PROBE_BYTES: usize = 36 << 10;
 
 /// A disk format that can be prepared, as users declare it.
@@ -22,7 +22,7 @@ pub enum DiskFormat {
     Raw,
     /// QEMU's copy-on-write format, versions 2 and 3.
     Qcow2,
-    /// VMware's format, of the kinds that are one sparse file.
+    /// VMware's format, in its single-file sparse variants.
     Vmdk,
     /// Microsoft's first format, fixed and dynamic. QEMU calls it `vpc`.
     Vhd,
@@ -37,7 +37,7 @@ impl DiskFormat {
     pub const ALL: [Self; 6] =
         [Self::Raw, Self::Qcow2, Self::Vmdk, Self::Vhd, Self::Vhdx, Self::Vdi];
 
-    /// As Ironic and Glance call it.
+    /// The name used by Ironic and Glance.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Raw => "raw",
@@ -56,11 +56,10 @@ impl fmt::Display for DiskFormat {
     }
 }
 
-/// A declared format that is none.
+/// An error from parsing a format name.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
 #[error("disk format `{name}` is not one of raw, qcow2, vmdk, vhd, vhdx, vdi")]
 pub struct UnknownDiskFormat {
-    /// What was declared.
     pub name: String,
 }
 
@@ -80,7 +79,7 @@ impl FromStr for DiskFormat {
     }
 }
 
-/// What the beginning of a source looks like.
+/// The content type detected from the start of a source.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Content {
     /// A raw disk with a GPT.
@@ -89,14 +88,13 @@ pub enum Content {
     Mbr,
     /// An ISO 9660 image, hybrid ones too.
     Iso,
-    /// Nothing known: raw bytes.
+    /// Unrecognised content, treated as raw.
     Plain,
-    /// A disk image of a format that is not raw. A fixed VHD cannot be told from a raw disk by its
-    /// beginning and is none of these.
+    /// A disk image that is not raw. Excludes fixed VHDs, which start like raw disks.
     Image(DiskFormat),
-    /// Something compressed as a whole.
+    /// A compressed file.
     Compressed(Compression),
-    /// Something recognised that cannot be prepared, by its name.
+    /// The name of a recognised but unsupported format.
     Foreign(&'static str),
 }
 
@@ -111,10 +109,10 @@ impl Content {
         matches!(self, Self::Compressed(_)) || self == Self::ZIP || self == Self::TAR
     }
 
-    /// The format to decode it as, if it is what was declared.
+    /// Checks the content against the declared format, and returns the format to decode.
     pub fn check(self, declared: Option<DiskFormat>) -> Result<DiskFormat, FormatRefused> {
         let found = match self {
-            // A fixed VHD has its mark at its end, where the decoder looks for it.
+            // A fixed VHD's signature is at its end, where the decoder checks it.
             Self::Gpt | Self::Mbr | Self::Iso | Self::Plain => match declared {
                 Some(DiskFormat::Vhd) => DiskFormat::Vhd,
                 Some(_) | None => DiskFormat::Raw,
@@ -150,26 +148,18 @@ impl fmt::Display for Content {
 /// A source whose content cannot or must not be prepared.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
 pub enum FormatRefused {
-    /// The declaration lies.
+    /// The content does not match the declared format.
     #[error("disk_format `{declared}` was declared, the content is {content}")]
-    Mismatch {
-        /// What the user said.
-        declared: DiskFormat,
-        /// What it is.
-        content: Content,
-    },
+    Mismatch { declared: DiskFormat, content: Content },
     /// Recognised, but not a format that can be prepared.
     #[error(
         "the content is {content}; raw, qcow2, vmdk, vhd, vhdx and vdi images can be prepared, and \
          those compressed once by gzip, xz, lzma, zstd or bzip2, or alone in a tar, zip or OVA"
     )]
-    Unsupported {
-        /// What it is.
-        content: Content,
-    },
+    Unsupported { content: Content },
 }
 
-/// A mark of a format: bytes at a place.
+/// A format signature and its offset.
 struct Mark {
     offset_bytes: usize,
     bytes: &'static [u8],
@@ -184,8 +174,8 @@ const fn foreign(offset_bytes: usize, bytes: &'static [u8], name: &'static str) 
     mark(offset_bytes, bytes, Content::Foreign(name))
 }
 
-/// What is recognised; of two marks that fit, the first counts. Foreign ones are refused by name:
-/// preparing them as raw would put a container's bytes on a disk and find out at boot.
+/// Known signatures; the first match wins. Foreign formats are listed so that they are rejected,
+/// rather than written as raw and left to fail at boot.
 const MARKS: [Mark; 23] = [
     foreign(0, b"QFI\xfb\0\0\0\x01", "a qcow version 1 image"),
     mark(0, b"QFI\xfb", Content::Image(DiskFormat::Qcow2)),
@@ -212,10 +202,10 @@ const MARKS: [Mark; 23] = [
     foreign(0, b"<html", "an HTML page"),
 ];
 
-/// The sector size that a GPT disk is laid out for: where its header is. A disk with sectors of
-/// another size cannot be booted from it, nor its partitions be found. Nothing for other disks.
+/// The sector size of a GPT image, inferred from its header's offset; `None` without a GPT. On a
+/// disk with another sector size, the image does not boot and its partitions are not found.
 pub fn gpt_sector_bytes(start: &[u8]) -> Option<u32> {
-    // The sector behind the protective MBR, of 512 or of 4096 bytes.
+    // The sector after the protective MBR, of 512 or of 4096 bytes.
     [512, 4096].into_iter().find(|&sector_bytes| {
         start.get(sector_bytes as usize..).is_some_and(|rest| rest.starts_with(b"EFI PART"))
     })
@@ -258,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn every_mark_is_recognised_and_foreign_ones_are_refused_by_name() {
+    fn probe_detects_all_signatures_and_names_foreign_formats() {
         for mark in &MARKS {
             let content = probe(&with(mark.offset_bytes, mark.bytes));
             assert_eq!(content, mark.content);
@@ -280,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_declaration_must_be_true() {
+    fn rejects_wrong_declared_format() {
         let raw = [Content::Gpt, Content::Mbr, Content::Iso, Content::Plain];
         let images = DiskFormat::ALL.map(|format| (Content::Image(format), format));
         let contents = raw.map(|content| (content, DiskFormat::Raw)).into_iter();
@@ -301,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn formats_have_the_names_that_users_know() {
+    fn parses_common_format_names() {
         for format in DiskFormat::ALL {
             assert_eq!(format.name().to_ascii_uppercase().parse(), Ok(format));
         }

@@ -1,5 +1,4 @@
-//! The documents of container registries that say what a reference stands for: manifests and indices (OCI image
-//! specification 1.1, and Docker's older format).
+//! Registry manifests and indices (OCI image specification 1.1, and Docker's older format).
 
 use std::borrow::Borrow;
 
@@ -10,18 +9,18 @@ use crate::digest::{Algorithm, Digest};
 /// The limit that registries have for a manifest or an index (OCI distribution specification 1.1).
 pub const MAX_DOCUMENT_BYTES: usize = 4 << 20;
 
-/// The configurations that images of containers have. An artifact has another one.
+/// The config media types of container images. Artifacts use other types.
 const CONTAINER_CONFIGURATIONS: [&str; 2] =
     ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
 
-/// What annotation `disktype` says of images that can be deployed, the smallest download first: `qemu` is a qcow2 and
-/// `applehv` raw. Names and order are Ironic's.
+/// The deployable values of the `disktype` annotation, smallest download first: `qemu` is a qcow2
+/// and `applehv` raw. Names and order are Ironic's.
 const DISK_TYPES: [&str; 4] = ["qcow2", "qemu", "raw", "applehv"];
 
-/// Most images or layers that an error lists.
+/// The maximum number of images or layers listed in an error.
 const LISTED_MAX: usize = 12;
 
-/// Most that an error shows of a text in a document.
+/// The maximum length of document text quoted in an error.
 const SHOWN_CHARACTERS_MAX: usize = 200;
 
 /// A manifest or an index. The former has layers and a configuration, the latter manifests; they have none of these in
@@ -72,7 +71,7 @@ struct Configuration {
     media_type: String,
 }
 
-/// Why a document does not say what is asked of it.
+/// An error from parsing or querying a document.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum Refused {
@@ -117,12 +116,13 @@ impl Document {
             .map_err(|error| Refused::Unreadable { reason: shown(&error.to_string()) })
     }
 
-    /// The manifest of the image that an index has for machines of an `architecture`, by Linux's name for it or Go's; `None`
-    /// for what is a manifest itself. Of several kinds of disk for one architecture the best one is taken, as Ironic does.
-    /// After that, podman's order applies. Attestations are no images.
+    /// Selects an index's manifest for `architecture` (Linux's or Go's name). Returns `None` if the
+    /// document is itself a manifest. Disk types are ranked as in Ironic, then podman's order
+    /// applies. Attestations are skipped.
     ///
     /// # Errors
-    /// When the index has no such image, or several that nothing tells apart: without an architecture, those of all count.
+    /// When no image matches, or the match is ambiguous. Without an architecture, all images are
+    /// candidates.
     pub fn image_for(&self, architecture: Option<&str>) -> Result<Option<Digest>, Refused> {
         self.choose(architecture, false)
     }
@@ -191,7 +191,7 @@ impl Document {
     /// The blobs of a container's manifest: its configuration, then its layers from the lowest.
     ///
     /// # Errors
-    /// When it is no container, or has no layer.
+    /// When it is not a container, or has no layer.
     pub fn container_blobs(&self) -> Result<Vec<Digest>, Refused> {
         self.check_container()?;
         if self.layers.is_empty() {
@@ -206,10 +206,11 @@ impl Document {
             .collect()
     }
 
-    /// Refuses what is no container: an index is taken for one, as its images are not known here.
+    /// Checks that this is a container image. An index passes, because its manifests are not
+    /// available here.
     ///
     /// # Errors
-    /// When it is the manifest of something else.
+    /// When it is the manifest of another kind of artifact.
     pub fn check_container(&self) -> Result<(), Refused> {
         let media_type = self.config.as_ref().map_or("", |config| &config.media_type);
         if !self.manifests.is_empty() || CONTAINER_CONFIGURATIONS.contains(&media_type) {
@@ -220,7 +221,7 @@ impl Document {
 }
 
 impl Descriptor {
-    /// Empty where it names none.
+    /// Empty if unspecified.
     fn architecture(&self) -> &str {
         self.platform.as_ref().map_or("", |platform| go_name(&platform.architecture))
     }
@@ -275,7 +276,7 @@ impl Descriptor {
     }
 }
 
-/// An architecture as the specification wants it named; nodes, and some indices, have Linux's names.
+/// Converts an architecture to its OCI name. Nodes and some indices use Linux's names.
 #[must_use]
 pub fn go_name(architecture: &str) -> &str {
     match architecture.trim().to_ascii_lowercase().as_str() {
@@ -290,15 +291,15 @@ fn listed(all: &[impl Borrow<Descriptor>], name: impl Fn(&Descriptor) -> String)
     names.collect::<Vec<_>>().join(", ")
 }
 
-/// Documents may hold texts of any length.
+/// Truncates untrusted text for an error message.
 fn shown(text: &str) -> String {
     text.chars().take(SHOWN_CHARACTERS_MAX).collect()
 }
 
-/// A digest as registries write it, `sha256:` and its digits; they have only SHA-256 in common.
+/// Parses `sha256:<hex>`. SHA-256 is the only algorithm that all registries support.
 ///
 /// # Errors
-/// When it is another one, or none.
+/// When the digest is malformed or uses another algorithm.
 pub fn parse_digest(text: &str) -> Result<Digest, Refused> {
     text.strip_prefix("sha256:")
         .and_then(|digits| Digest::parse_as(Algorithm::Sha256, digits).ok())
@@ -317,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_image_is_the_only_layer_of_the_only_image() {
+    fn selects_only_layer_of_only_image() {
         let digest = |text| parse_digest(text).unwrap();
         let layer = format!(r#"{{"layers":[{{"digest":"{ONE}","mediaType":"x/y","size":1}}]}}"#);
         let manifest = parse(&layer);
@@ -330,7 +331,7 @@ mod tests {
         assert_eq!(parse(&index).image_for(None).unwrap(), Some(digest(ONE)));
     }
 
-    /// The digest of an image is its place in the index.
+    /// The digest of an image is its position in the index.
     fn index(images: &[(&str, &str)]) -> Document {
         let manifests = images.iter().enumerate().map(|(place, (architecture, disk_type))| {
             serde_json::json!({
@@ -343,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_is_chosen_by_architecture_and_then_by_its_kind_of_disk() {
+    fn selects_image_by_architecture_then_disk_type() {
         let two = [("amd64", ""), ("aarch64", "raw")];
         let kinds = [("amd64", ""), ("amd64", "applehv"), ("x86_64", "qemu"), ("amd64", "hyperv")];
         for (images, architecture, expected) in [
@@ -401,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_name_one_file_says_what_it_names() {
+    fn selection_error_lists_candidates() {
         let two = format!(r#"[{{"digest":"{ONE}","mediaType":"a/b"}},{{"digest":"{TWO}"}}]"#);
         for (document, said) in [
             ("{}", "no layer"),
@@ -420,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_is_known_by_its_configuration() {
+    fn detects_container_by_config_type() {
         let check = |document: &str| parse(document).check_container();
         for media_type in CONTAINER_CONFIGURATIONS {
             check(&format!(r#"{{"config":{{"mediaType":"{media_type}"}}}}"#)).unwrap();

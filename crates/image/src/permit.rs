@@ -1,8 +1,8 @@
-//! Who may read an image from a cache, and until when.
+//! Signed, expiring permits to read an image from a cache.
 //!
-//! A permit is a part of an image's URL: deployment, time of expiry, and a BLAKE3 of both and the image, keyed with a
-//! secret that conductors, which sign, and caches, which check, have in common. So nobody reads images without a
-//! deployment, a permit is of use for one image only, and what was sent is known to be sent for a deployment.
+//! A permit is part of an image's URL. It holds a deployment, an expiry time, and a keyed BLAKE3 of
+//! both and the image id. Conductors sign and caches verify with a shared secret. Every read thus
+//! requires a deployment and is attributed to it, and a permit is valid for one image only.
 
 use std::fmt;
 
@@ -13,10 +13,10 @@ use crate::pack::ManifestDigest;
 /// Shortest secret, in bytes: as long as the key that is derived from it.
 pub const SECRET_BYTES_MIN: usize = 32;
 
-/// What the derived keys are for; part of the format.
+/// The key derivation context. Part of the format.
 const PURPOSE: &str = "Bessemer 2026-11 permit to read an image";
 
-/// What stands before an image's id in its URL, without a permit and with one.
+/// The URL path prefixes without and with a permit.
 const PLAIN: &str = "/v1/images/";
 const PERMITTED: &str = "/v1/permits/";
 
@@ -25,7 +25,7 @@ const PERMITTED: &str = "/v1/permits/";
 pub struct PermitKey([u8; 32]);
 
 impl PermitKey {
-    /// The key that follows from a secret.
+    /// Derives a key from a secret.
     ///
     /// # Errors
     ///
@@ -44,42 +44,38 @@ impl fmt::Debug for PermitKey {
     }
 }
 
-/// A secret that is too short to be one.
+/// The secret is too short.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
 #[error("a secret of {secret_bytes} bytes is too short, the minimum is {SECRET_BYTES_MIN}")]
 pub struct WeakSecret {
-    /// Its length.
     pub secret_bytes: usize,
 }
 
-/// Leave to read one image.
+/// Permission to read one image.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Permit {
-    /// For whom.
     pub deployment: Uuid,
-    /// When it ends, in seconds since 1970.
+    /// The expiry time, in seconds since the Unix epoch.
     pub expires_unix_seconds: u64,
 }
 
-/// Why a permit is of no use.
+/// An error from verifying a permit.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
 pub enum PermitRefused {
-    /// It is not written as one.
     #[error("it is not a signed URL")]
     Malformed,
     /// It was not signed with any of the keys, or not for this image.
     #[error("its signature is invalid")]
     Signature,
-    /// It was good once.
     #[error("it expired {seconds} s ago")]
     Expired {
-        /// How long ago.
+        /// The time since expiry.
         seconds: u64,
     },
 }
 
 impl Permit {
-    /// The permit for an image as it is written: `DEPLOYMENT.EXPIRY.SIGNATURE`.
+    /// Signs the permit and encodes it as `DEPLOYMENT.EXPIRY.SIGNATURE`.
     pub fn sign(&self, image: ManifestDigest, key: &PermitKey) -> String {
         let signature = self.signature(image, key).to_hex();
         format!("{}.{}.{signature}", self.deployment.simple(), self.expires_unix_seconds)
@@ -89,7 +85,7 @@ impl Permit {
     ///
     /// # Errors
     ///
-    /// When it is none, is another image's, or has expired at `now_unix_seconds`.
+    /// When it is malformed, is not signed for this image, or has expired at `now_unix_seconds`.
     pub fn check(
         text: &str,
         image: ManifestDigest,
@@ -121,7 +117,7 @@ impl Permit {
         blake3::keyed_hash(&key.0, &signed)
     }
 
-    /// An image's URL with a permit in it; none when it is not the URL of an image.
+    /// Inserts the permit into an image's URL. Returns `None` for any other URL.
     pub fn sign_url(&self, url: &str, key: &PermitKey) -> Option<String> {
         let (base, id) = url.rsplit_once(PLAIN)?;
         let permit = self.sign(id.parse().ok()?, key);
@@ -129,8 +125,8 @@ impl Permit {
     }
 }
 
-/// A text in which URLs of images may be, without what lets whoever reads it read the images: permits, and queries, in which object
-/// stores have their signatures.
+/// Redacts credentials from the URLs in `text`: permits, and query strings, which carry the
+/// signatures of object stores.
 #[must_use]
 pub fn masked(text: &str) -> String {
     without_permits(text).split_inclusive(char::is_whitespace).map(without_query).collect()
@@ -145,7 +141,7 @@ fn without_permits(text: &str) -> String {
     })
 }
 
-/// A word, which may be a URL with marks around it.
+/// `word` may be a URL surrounded by punctuation.
 fn without_query(word: &str) -> String {
     match word.split_once('?') {
         Some((place, query)) if place.contains("://") => {
@@ -165,14 +161,14 @@ mod tests {
     }
 
     #[test]
-    fn a_permit_is_good_for_its_image_until_it_expires_under_any_of_the_keys() {
+    fn check_validates_image_expiry_and_key() {
         let image = ManifestDigest::of(b"image");
         let permit = Permit { deployment: Uuid::from_u128(7), expires_unix_seconds: 1000 };
         let text = permit.sign(image, &key(1));
         let check =
             |text: &str, image, keys: &[PermitKey], now| Permit::check(text, image, keys, now);
         assert_eq!(check(&text, image, &[key(1)], 999), Ok(permit));
-        // While keys are exchanged.
+        // During key rotation.
         assert_eq!(check(&text, image, &[key(2), key(1)], 999), Ok(permit));
         assert_eq!(
             check(&text, image, &[key(1)], 1005),
@@ -197,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_of_images_take_a_permit_and_others_none() {
+    fn signs_only_image_urls() {
         let id = ManifestDigest::of(b"image");
         let permit = Permit { deployment: Uuid::from_u128(7), expires_unix_seconds: 1000 };
         let signed = permit.sign_url(&format!("http://c:1/x/v1/images/{id}"), &key(1)).unwrap();
@@ -213,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_secret_is_none() {
+    fn rejects_short_key() {
         assert_eq!(PermitKey::derive(b"secret").unwrap_err(), WeakSecret { secret_bytes: 6 });
     }
 }

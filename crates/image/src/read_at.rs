@@ -1,26 +1,26 @@
-//! Source images as files that are read at random.
+//! Random access to source images.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-/// A source image of known length that several threads read at any place.
+/// A source image of known length that supports concurrent positional reads.
 pub trait ReadAt: Sync {
     /// Bytes of the source.
     fn source_bytes(&self) -> u64;
 
-    /// Fills `into` from `offset_bytes` on. Bytes behind the end are an `UnexpectedEof`. May block
-    /// while the bytes are still on their way.
+    /// Fills `into` from `offset_bytes`. Fails with `UnexpectedEof` past the end. May block until
+    /// the bytes have been downloaded.
     fn read_exact_at(&self, offset_bytes: u64, into: &mut [u8]) -> io::Result<()>;
 
-    /// Bytes from its beginning that are there, so that no read of them waits.
+    /// The length of the prefix that can be read without blocking.
     fn arrived_bytes(&self) -> u64 {
         self.source_bytes()
     }
 }
 
-/// What has arrived of a source: a read that would wait fails with `WouldBlock`.
+/// A non-blocking view of a source: reads of missing data fail with `WouldBlock`.
 pub(crate) struct Arrived<S>(pub(crate) S);
 
 impl<S: ReadAt> ReadAt for Arrived<S> {
@@ -36,7 +36,7 @@ impl<S: ReadAt> ReadAt for Arrived<S> {
     }
 }
 
-/// A file, as long as it was when it was opened.
+/// A file whose length is captured when it is opened.
 #[derive(Debug)]
 pub struct SourceFile {
     file: File,
@@ -44,7 +44,6 @@ pub struct SourceFile {
 }
 
 impl SourceFile {
-    /// The source in `file`.
     pub fn new(file: File) -> io::Result<Self> {
         let source_bytes = file.metadata()?.len();
         Ok(Self { file, source_bytes })
@@ -112,7 +111,6 @@ pub struct SequentialReader<S> {
 }
 
 impl<S: ReadAt> SequentialReader<S> {
-    /// A reader that stands at the source's beginning.
     pub fn new(source: S) -> Self {
         Self { source, position_bytes: 0 }
     }

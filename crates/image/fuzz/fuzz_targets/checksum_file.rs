@@ -1,4 +1,4 @@
-//! Any bytes as a checksum file: a digest that is found stands in it, and the order of its lines does not matter.
+//! Fuzzes checksum files: a returned digest occurs in the input, and line order does not matter.
 
 #![no_main]
 

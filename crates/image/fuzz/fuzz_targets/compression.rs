@@ -1,4 +1,4 @@
-//! Any bytes as a compressed source: unpacking ends, with bytes or an error, within bounded memory.
+//! Fuzzes decompression, which must terminate with data or an error, in bounded memory.
 
 #![no_main]
 
@@ -8,7 +8,7 @@ use bessemer_image::SequentialReader;
 use bessemer_image::format::{Content, probe};
 use bessemer_image_fuzz::target;
 
-/// Most that is unpacked, so that a run is short.
+/// Output limit, to keep runs short.
 const MAX_BYTES: u64 = 8 << 20;
 
 target!(|source| {

@@ -1,4 +1,4 @@
-//! Any bytes as a manifest: what is accepted is consistent in itself.
+//! Fuzzes pack manifests: an accepted manifest is self-consistent.
 
 #![no_main]
 

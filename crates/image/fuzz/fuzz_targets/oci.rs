@@ -1,4 +1,4 @@
-//! Any bytes as a manifest or an index of a registry: answers and errors are short, whatever the document holds.
+//! Fuzzes OCI manifests and indices: results and errors stay short for any input.
 
 #![no_main]
 

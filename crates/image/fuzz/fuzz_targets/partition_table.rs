@@ -1,8 +1,8 @@
-//! Any partition table: what is read of it can be moved to a larger disk, takes another partition that is in nobody's way,
-//! and is the same in both of its copies.
+//! Fuzzes partition tables: a parsed table can be moved to a larger disk, accepts a non-overlapping
+//! partition, and has two identical copies.
 //!
-//! An input is a byte that says where the GPT is, an MBR, the GPT's header and its entries. Their checksums are
-//! made right here: whoever means harm does that too.
+//! An input is a byte that selects the GPT's location, an MBR, the GPT header and its entries. The
+//! target fixes up the checksums, as an attacker would.
 
 #![no_main]
 
@@ -13,7 +13,7 @@ use crc::{CRC_32_ISO_HDLC, Crc};
 
 const CRC: Crc<u32> = Crc::<u32>::new(&CRC_32_ISO_HDLC);
 const DISK_BYTES: u64 = 64 << 20;
-/// Most entries that get a checksum, in bytes. More are refused.
+/// The largest entry array that gets a checksum. The parser rejects larger ones.
 const ENTRIES_BYTES_MAX: usize = 1 << 20;
 
 target!(|input| {
@@ -60,7 +60,7 @@ fn read(disk: &Sparse, sector_bytes: u64) -> Option<Table> {
     Table::read(geometry, |bytes, at| disk.read_exact_at(at, bytes)).expect("within the disk")
 }
 
-/// Makes both checksums of a header right. Entries that the input does not have are zero.
+/// Fixes up both checksums of a header. Entries missing from the input are zero.
 fn seal(header: &mut [u8; 92], entries: &[u8]) {
     let u32_at = |at: usize| u32::from_le_bytes(header[at..at + 4].try_into().expect("4 bytes"));
     let length = u32_at(80).saturating_mul(u32_at(84)) as usize;

@@ -1,4 +1,4 @@
-//! The vhd reader. The checksums of footers and headers are made right here: whoever means harm does that too.
+//! Fuzzes the VHD reader. Footer and header checksums are fixed up, as an attacker would.
 
 #![no_main]
 
@@ -10,7 +10,9 @@ const HEADER_BYTES: usize = 1024;
 
 target!(|image| {
     let mut image = image.to_vec();
-    if let Some(footer) = image.first_chunk_mut::<FOOTER_BYTES>().filter(|it| it.starts_with(b"conectix")) {
+    if let Some(footer) =
+        image.first_chunk_mut::<FOOTER_BYTES>().filter(|it| it.starts_with(b"conectix"))
+    {
         seal(footer, 64);
         if let Some(header) = image.get_mut(FOOTER_BYTES..FOOTER_BYTES + HEADER_BYTES) {
             seal(header, 36);
@@ -21,7 +23,7 @@ target!(|image| {
     read_disk(DiskFormat::Vhd, image.as_slice());
 });
 
-/// Makes the sum at a place of a structure right.
+/// Fixes up the checksum at `sum_at`.
 fn seal(structure: &mut [u8], sum_at: usize) {
     structure[sum_at..sum_at + 4].fill(0);
     let sum: u32 = structure.iter().map(|byte| u32::from(*byte)).sum();

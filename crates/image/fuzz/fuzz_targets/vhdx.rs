@@ -1,5 +1,5 @@
-//! The vhdx reader. An input is what it looks at, put where QEMU has it: an image of one byte has 8 MiB. Checksums are made
-//! right here: whoever means harm does that too.
+//! Fuzzes the VHDX reader. Even a one-byte image takes 8 MiB, so an input holds only the parsed
+//! structures, which are placed at QEMU's offsets. Checksums are fixed up, as an attacker would.
 
 #![no_main]
 

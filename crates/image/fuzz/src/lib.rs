@@ -1,4 +1,4 @@
-//! What the targets share.
+//! Helpers shared by the fuzz targets.
 
 pub mod hang;
 
@@ -10,7 +10,7 @@ use bessemer_image::disk::Disk;
 use bessemer_image::format::DiskFormat;
 use bessemer_image::pack::{RawBytes, RawSource as _};
 
-/// Makes a program that gives any bytes to a closure, and ends if that [hangs](hang).
+/// Defines a fuzz target that aborts if the closure [hangs](hang).
 #[macro_export]
 macro_rules! target {
     (|$input:ident| $body:expr) => {
@@ -21,18 +21,18 @@ macro_rules! target {
     };
 }
 
-/// What is read at once: two blocks of the usual size. Less than a pack's chunk, so that a run is short.
+/// The read size: two typical blocks. Smaller than a pack's chunk, to keep runs short.
 const PIECE_BYTES: u64 = 128 << 10;
 
-/// Any bytes as a disk image of any size, read at its start, in its middle and at its end: opening and reading end, with
-/// bytes or an error, within bounded memory. What is copied for the digest is what is read for the pack.
+/// Opens an image and reads its start, middle and end. This must terminate with data or an error,
+/// in bounded memory, and `copy` must agree with `read`.
 pub fn read_disk(format: DiskFormat, image: impl ReadAt) {
     let Ok(disk) = Disk::open(format, image, u64::MAX) else { return };
     let Some(last) = disk.virtual_bytes().div_ceil(PIECE_BYTES).checked_sub(1) else { return };
     for number in BTreeSet::from([0, last.min(1), last / 2, last]) {
         let offset = number * PIECE_BYTES;
         let length = (disk.virtual_bytes() - offset).min(PIECE_BYTES) as usize;
-        // They differ where a byte is left as it was.
+        // Different fill values reveal bytes that were not written.
         let (mut piece, mut copy) = (vec![1; length], vec![2; length]);
         let read = disk.read(offset, &mut piece);
         if let Some(copied) = disk.copy(offset, &mut copy) {
@@ -42,20 +42,18 @@ pub fn read_disk(format: DiskFormat, image: impl ReadAt) {
     }
 }
 
-/// A file that is zero but for some places. An input is what they hold: a few hundred bytes, where
-/// the file has megabytes.
+/// A sparse file, so that an input of a few hundred bytes can describe megabytes.
 pub struct Sparse {
     file_bytes: u64,
     places: Vec<(u64, Vec<u8>)>,
 }
 
 impl Sparse {
-    /// A file without anything.
     pub fn new(file_bytes: u64) -> Self {
         Self { file_bytes, places: Vec::new() }
     }
 
-    /// Puts bytes at an offset, over what was put there before.
+    /// Later writes take precedence where they overlap.
     pub fn put(&mut self, offset_bytes: u64, bytes: &[u8]) {
         self.places.push((offset_bytes, bytes.to_vec()));
     }
@@ -82,7 +80,7 @@ impl ReadAt for Sparse {
     }
 }
 
-/// The first bytes of an input, zeros where it is too short; the rest stays.
+/// Consumes the first `BYTES` of `input`, padded with zeros.
 pub fn take<const BYTES: usize>(input: &mut &[u8]) -> [u8; BYTES] {
     let (first, rest) = input.split_at(input.len().min(BYTES));
     *input = rest;

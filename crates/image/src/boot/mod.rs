@@ -47,7 +47,7 @@ const SIGNATURES: [(u64, &[u8], &str); 10] = [
 pub struct Boot {
     /// `gpt` or `mbr`; empty when there is no partition table.
     pub partition_table: String,
-    /// The sector size that the table was written for, if that can be told.
+    /// The sector size that the table was written for, if that can be determined.
     pub sector_bytes: Option<u32>,
     /// Whether the first sector has boot code.
     pub bios: bool,
@@ -55,7 +55,7 @@ pub struct Boot {
     pub uefi: bool,
     /// The architectures of its EFI loaders; empty when they are not known.
     pub architectures: Vec<String>,
-    /// The findings in words.
+    /// A human-readable summary.
     pub summary: String,
 }
 
@@ -153,7 +153,7 @@ fn layout(image: &(impl ReadAt + ?Sized), start: &[u8]) -> io::Result<Option<Lay
     for sector_bytes in SECTOR_SIZES {
         let Some(gpt) = Gpt::read(geometry(sector_bytes), read_at)? else { continue };
         let esps: Vec<_> = gpt.partitions_of_type(PartitionType::EfiSystem).collect();
-        // EFI system partitions first: only so many are searched.
+        // EFI system partitions come first, because the search is limited.
         let others = gpt.partitions().filter(|partition| !esps.contains(partition));
         let partitions = esps.iter().cloned().chain(others).take(PARTITIONS_MAX);
         let partitions =
@@ -187,8 +187,8 @@ fn layout(image: &(impl ReadAt + ?Sized), start: &[u8]) -> io::Result<Option<Lay
     Ok(first.map(|layout| Layout { sector_bytes, ..layout }))
 }
 
-/// Whether UEFI may find a loader, the architectures of those that were found, and the same in words. Most firmware searches
-/// every FAT, whatever the partition's type.
+/// Whether UEFI may find a loader, the architectures of those that were found, and a summary. Most
+/// firmware searches every FAT, whatever the partition's type.
 fn loaders(
     image: &(impl ReadAt + ?Sized),
     partitions: &[Partition],

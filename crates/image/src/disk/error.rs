@@ -1,4 +1,4 @@
-//! What can be wrong with a disk image.
+//! Disk image errors.
 
 use std::io;
 
@@ -10,11 +10,10 @@ use crate::format::DiskFormat;
 pub struct DiskError {
     /// The format that it was read as.
     pub format: DiskFormat,
-    /// What is wrong.
     pub fault: DiskFault,
 }
 
-/// What is wrong with a disk image.
+/// The cause of a [`DiskError`].
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum DiskFault {
@@ -62,12 +61,11 @@ impl DiskFault {
         Self::Malformed { what, value: value.into() }
     }
 
-    /// The fault of an image that was read as a format.
     pub(super) fn of(self, format: DiskFormat) -> DiskError {
         DiskError { format, fault: self }
     }
 
-    /// What programs tell it by: the reason of `google.rpc.ErrorInfo`. A contract: never rename or reuse one.
+    /// The reason for `google.rpc.ErrorInfo`. Reasons are stable: never rename or reuse one.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::BackingFile { .. } => "IMAGE_BACKING_FILE",
@@ -92,7 +90,7 @@ impl DiskFault {
         }
     }
 
-    /// Whether damage of the source's bytes explains it.
+    /// Whether a corrupt source could cause this fault.
     pub fn may_be_damage(&self) -> bool {
         match self {
             Self::Truncated { .. }

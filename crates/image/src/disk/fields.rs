@@ -1,4 +1,4 @@
-//! Integers at fixed places of headers and table entries.
+//! Reads integers at fixed offsets of headers and table entries.
 
 fn field<const BYTES: usize>(bytes: &[u8], at: usize) -> [u8; BYTES] {
     bytes[at..at + BYTES].try_into().expect("as many bytes as the slice has")

@@ -3,7 +3,7 @@
 use super::{DiskFault, Extent, Layout};
 use crate::ReadAt;
 
-/// The disk is a part of the file that begins with the file.
+/// A layout in which the disk is a prefix of the file.
 struct Flat {
     raw_bytes: u64,
 }

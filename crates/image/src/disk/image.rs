@@ -45,7 +45,7 @@ impl<S: ReadAt> Disk<S> {
         self.layout.raw_bytes()
     }
 
-    /// Where `bytes` of the guest from `guest_offset` on come from, neighbours joined.
+    /// Maps a guest range to extents, merging adjacent ones.
     fn extents(
         &self,
         source: &dyn ReadAt,
@@ -95,7 +95,7 @@ impl<S: ReadAt> Disk<S> {
     }
 }
 
-/// What one read needs for compressed blocks.
+/// Per-read decompression state.
 #[derive(Default)]
 struct Unpacking {
     unpacker: Option<Unpacker>,
@@ -170,7 +170,7 @@ impl<S: ReadAt> RawSource for Disk<S> {
     }
 
     fn copy(&self, offset_bytes: u64, into: &mut [u8]) -> Option<RawBytes> {
-        // The digest of a raw source has to be that of the very bytes that are packed.
+        // A raw source's digest must come from the same read as the packed bytes.
         if self.format == DiskFormat::Raw {
             return None;
         }

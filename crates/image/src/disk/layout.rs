@@ -1,4 +1,4 @@
-//! Where a format keeps the guest's bytes.
+//! Maps guest offsets to locations in an image file.
 
 use super::DiskFault;
 use super::unpack::Packed;
@@ -9,8 +9,8 @@ pub(super) trait Layout: Send + Sync {
     /// Bytes of the guest's disk.
     fn raw_bytes(&self) -> u64;
 
-    /// Where the guest's byte at `guest_offset` comes from, and how many from there on (at least
-    /// one, at most `wanted`) come from the same origin. All of them lie within the disk.
+    /// Returns the extent that starts at `guest_offset`, 1 to `wanted` bytes long. The range lies
+    /// within the disk.
     fn locate(
         &self,
         source: &dyn ReadAt,
@@ -30,7 +30,7 @@ pub(super) struct Extent {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Origin {
     Zero,
-    /// As they are, from this offset in the file on.
+    /// Uncompressed data at this file offset.
     Data {
         offset_bytes: u64,
     },
@@ -47,7 +47,7 @@ impl Extent {
         Self { origin: Origin::Data { offset_bytes }, bytes }
     }
 
-    /// Takes in the extent that follows, if it goes on where this one ends.
+    /// Appends `next` if it is contiguous, and returns whether it was.
     pub(super) fn join(&mut self, next: Self) -> bool {
         let continues = match (self.origin, next.origin) {
             (Origin::Zero, Origin::Zero) => true,
@@ -63,7 +63,7 @@ impl Extent {
     }
 }
 
-/// Refuses a part of the file that does not lie within it.
+/// Rejects a range that extends beyond the file.
 pub(super) fn check_within(
     what: &'static str,
     offset_bytes: u64,

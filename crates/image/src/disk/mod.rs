@@ -1,15 +1,12 @@
-//! Reads disk images of every format that can be prepared, from untrusted bytes, as the raw disk
-//! that a guest sees.
+//! Reads untrusted disk images of all supported formats as raw disks.
 //!
-//! A format is a [`Layout`]: it says where the bytes of a stretch of the guest's disk are, as they
-//! are or compressed, or that they are zero. [`Disk`] reads them. Only what a self-contained image
-//! needs is understood; everything that would make the guest's bytes depend on something else (a
-//! backing or parent file, an external data file, a key, a log to be replayed) and every feature
-//! not known here is refused by name. Nothing but the given source is ever opened.
+//! Each format implements [`Layout`], which maps guest ranges to plain data, compressed blocks or
+//! zeros. [`Disk`] reads them. Only self-contained images are supported. External dependencies (a
+//! backing or parent file, a data file, a key, a log to replay) and unknown features are rejected
+//! with an error that names them. No file other than the source is opened.
 //!
-//! Tables are read page by page into a cache of fixed size and sizes are checked against the
-//! source before memory is taken, so that no image can make a reader large. The oracle of the
-//! tests is `qemu-img convert`.
+//! Memory is bounded: tables are paged into a fixed-size cache, and sizes are checked against the
+//! source before allocating. The tests use `qemu-img convert` as their oracle.
 
 mod error;
 mod fields;

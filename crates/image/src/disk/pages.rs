@@ -1,4 +1,4 @@
-//! Tables of an image, read as far as they are needed.
+//! On-demand paging of an image's tables.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,10 +12,10 @@ use crate::ReadAt;
 const CACHE_BYTES: u64 = 4 << 20;
 /// At least this many pages are kept, whatever their size: qcow2's largest have 2 MiB.
 const CACHE_MIN_PAGES: u64 = 2;
-/// At most so many, since the cache is searched from end to end.
+/// Bounds the linear search of the cache.
 const CACHE_MAX_PAGES: u64 = 64;
 
-/// Parts of a file, all of one length, of which those used last are kept.
+/// A cache of the most recently loaded fixed-size pages of a file.
 pub(super) struct Pages {
     what: &'static str,
     page_bytes: u64,
@@ -45,7 +45,7 @@ impl Pages {
     ) -> Result<Arc<[u8]>, DiskFault> {
         {
             let cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-            // The newest are at the back and the likeliest.
+            // Search from the back: the newest pages are the likeliest hits.
             let cached = cache.iter().rev().find(|(cached, _)| *cached == offset_bytes);
             if let Some((_, page)) = cached {
                 return Ok(Arc::clone(page));
@@ -68,7 +68,7 @@ impl Pages {
 /// Bytes of a table that are read at once.
 const TABLE_PAGE_BYTES: u64 = 64 << 10;
 
-/// A table of entries of equal length at one place of the file.
+/// A contiguous table of fixed-size entries.
 pub(super) struct Table {
     offset_bytes: u64,
     table_bytes: u64,

@@ -21,7 +21,7 @@ pub(super) struct Packed {
     pub(super) block_bytes: usize,
     /// Where the compressed block lies in the file.
     pub(super) offset_bytes: u64,
-    /// How long it is at most.
+    /// An upper bound on the compressed length.
     pub(super) stored_bytes: u64,
     /// Where the part begins in the unpacked block.
     pub(super) start: usize,
@@ -46,8 +46,8 @@ impl Unpacker {
         }
     }
 
-    /// Unpacks `stored`, which may be longer than the compressed bytes, into `block`. Answers how
-    /// many bytes came.
+    /// Unpacks `stored`, which may be longer than the compressed bytes, into `block`. Returns the
+    /// decompressed length.
     pub(super) fn unpack(&mut self, stored: &[u8], block: &mut [u8]) -> Result<usize, String> {
         match self {
             Self::Inflate { inflate, has_frame } => {

@@ -17,7 +17,7 @@ const KIND_UNDO: u32 = 3;
 const KIND_DIFFERENCING: u32 = 4;
 /// VirtualBox makes blocks of 1 MiB; others are legal.
 const BLOCK_BYTES: std::ops::RangeInclusive<u64> = 512..=64 << 20;
-/// Entries from here on have no block: never written, or known to be zero.
+/// Entries at or above this value mark unallocated or zero blocks.
 const FIRST_WITHOUT_BLOCK: u32 = 0xffff_fffe;
 
 struct Vdi {

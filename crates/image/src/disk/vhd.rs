@@ -1,11 +1,10 @@
 //! Microsoft's VHD, which QEMU calls `vpc` ("Virtual Hard Disk Image Format Specification", 1.0),
 //! fixed and dynamic.
 //!
-//! A fixed image is the disk and a footer behind it. A dynamic one begins with a copy of the
-//! footer, has a second header, a table with one entry for each block, and the blocks, each behind
-//! a bitmap of its sectors. The bitmap is not looked at: without a parent, a sector that is not
-//! marked is a sector of zeros, and that is what is stored. The disk is as long as the footer
-//! says; its cylinders, heads and sectors cannot express every size.
+//! A fixed image is the disk followed by a footer. A dynamic image has a copy of the footer, a
+//! second header, a block table, and the blocks, each preceded by a sector bitmap. The bitmap is
+//! ignored: without a parent, unmarked sectors are stored as zeros. The disk size comes from the
+//! footer's size field, because the CHS geometry cannot express every size.
 
 use super::fields::{be32, be64};
 use super::layout::{read, read_array};
@@ -36,7 +35,7 @@ struct Dynamic {
 /// Opens a VHD image.
 pub(super) fn open(source: &dyn ReadAt) -> Result<Box<dyn Layout>, DiskFault> {
     let mut footer = [0; FOOTER_BYTES];
-    // A dynamic image's copy in front is there before the rest of a download.
+    // Try a dynamic image's leading copy first, which is available early in a download.
     if source.source_bytes() >= FOOTER_BYTES as u64 {
         read(source, "footer", 0, &mut footer)?;
     }

@@ -1,10 +1,10 @@
-//! Lists of the blocks in each chunk, by digests. The next version of an image has most files of the one before, at other
-//! places: by these lists a reader finds on its disk what need not be sent. They are hints, and not part of the
-//! pack: who puts a chunk together by them checks it by the manifest.
+//! Per-chunk lists of block digests. A new version of an image has most files of the previous one
+//! at different offsets, and these lists let a reader reuse them from its disk. They are hints and
+//! not part of the pack: a chunk assembled from them must be verified against the manifest.
 
 use super::{CHUNK_BYTES, ZEROS};
 
-/// What file systems move files by, in bytes.
+/// The allocation unit of common file systems.
 pub const BLOCK_BYTES: usize = 4096;
 
 /// Bytes of a chunk's list: one digest for each of its blocks.
@@ -12,12 +12,12 @@ pub const BLOCK_LIST_BYTES: usize = CHUNK_BYTES / BLOCK_BYTES * DIGEST_BYTES;
 
 const DIGEST_BYTES: usize = 8;
 
-/// The first 8 bytes of a block's BLAKE3, or none for a block of zeros.
+/// The first 8 bytes of a block's BLAKE3, or zero for a block of zeros.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct BlockDigest(u64);
 
 impl BlockDigest {
-    /// That of zeros.
+    /// The digest of an all-zero block.
     pub const ZERO: Self = Self(0);
 
     /// The digest of a block.
@@ -39,7 +39,7 @@ impl BlockDigest {
     }
 }
 
-/// The list of a chunk with these raw bytes. What a short chunk lacks is taken for zeros.
+/// Computes a chunk's block list. Blocks beyond the end of a short chunk count as zero.
 pub fn block_list(raw: &[u8]) -> Vec<u8> {
     let blocks = raw.chunks(BLOCK_BYTES);
     let mut list: Vec<u8> =
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_has_a_digest_for_each_block_and_none_for_zeros() {
+    fn block_list_hashes_only_nonzero_blocks() {
         let mut raw = vec![0; 3 * BLOCK_BYTES + 5];
         raw[BLOCK_BYTES] = 1;
         raw[3 * BLOCK_BYTES] = 1;

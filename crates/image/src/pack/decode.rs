@@ -1,15 +1,13 @@
-//! From a frame to raw bytes that are known to be right.
+//! Decodes frames into verified raw bytes.
 
 use super::CHUNK_BYTES;
 use super::manifest::{ChunkIndex, Manifest};
 
-/// A chunk that is not what the manifest says. Nothing of it may be used.
+/// A chunk does not match the manifest. None of its data may be used.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("chunk {index} refused: {refusal}")]
 pub struct ChunkRefused {
-    /// Which chunk.
     pub index: ChunkIndex,
-    /// What is wrong with it.
     pub refusal: Refusal,
 }
 
@@ -42,8 +40,8 @@ impl ChunkDecoder {
         Ok(Self { zstd: zstd::bulk::Decompressor::new()? })
     }
 
-    /// Decompresses `frame` into the beginning of `into` and answers the chunk's raw bytes, which
-    /// match the manifest's digest. On an error `into` holds nothing of use.
+    /// Decompresses `frame` into the beginning of `into` and returns the chunk's raw bytes, which
+    /// match the manifest's digest. On an error the content of `into` is unspecified.
     ///
     /// # Panics
     /// When `into` is shorter than the chunk; [`CHUNK_BYTES`] always suffice.

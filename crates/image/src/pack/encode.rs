@@ -1,4 +1,4 @@
-//! From a chunk's raw bytes to its frame and its entry in the manifest.
+//! Encodes a chunk into a frame and a manifest entry.
 
 use super::manifest::{Chunk, Entry};
 use super::{CHUNK_BYTES, MAX_FRAME_BYTES, ZEROS};
@@ -13,7 +13,6 @@ pub struct ChunkEncoder {
 #[derive(Debug, thiserror::Error)]
 #[error("compress a chunk")]
 pub struct EncodeFailed {
-    /// What zstd said.
     #[source]
     pub source: std::io::Error,
 }
@@ -46,8 +45,8 @@ impl ChunkEncoder {
         })
     }
 
-    /// Makes the frame of `chunk` again from its raw bytes. Nothing when the bytes are not the
-    /// chunk's, or when this zstd no longer makes that frame.
+    /// Re-encodes `chunk`. Returns `None` if `raw` does not match it, or if this version of zstd
+    /// produces a different frame.
     pub fn encode_again(
         &mut self,
         chunk: &Chunk,

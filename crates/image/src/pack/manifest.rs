@@ -1,4 +1,4 @@
-//! The manifest: what every chunk of a pack must be. Parses untrusted bytes.
+//! The manifest, which describes every chunk of a pack. Parses untrusted input.
 
 use std::fmt;
 use std::ops::Range;
@@ -12,12 +12,11 @@ const VERSION: u32 = 1;
 const HEADER_BYTES: usize = 32;
 const ENTRY_BYTES: usize = 48;
 const FLAG_ZERO: u32 = 1;
-/// One frame offset is kept per so many chunks; the others are summed from the nearest one. 64
-/// additions a look-up, 1/8 of a byte of memory a chunk.
+/// The interval between stored frame offsets; the others are summed from the preceding one. Costs
+/// up to 64 additions per lookup and 1/8 byte per chunk.
 const CHUNKS_PER_MARK: usize = 64;
 
-/// Bytes of the manifest of an image of `raw_bytes`: what a reader that knows the image's size has
-/// to download.
+/// The manifest size for an image of `raw_bytes`.
 pub const fn manifest_bytes(raw_bytes: u64) -> u64 {
     HEADER_BYTES as u64 + raw_bytes.div_ceil(CHUNK_BYTES as u64) * ENTRY_BYTES as u64
 }
@@ -84,11 +83,10 @@ impl fmt::Debug for ManifestDigest {
     }
 }
 
-/// A text that is no image id.
+/// An error from parsing an image id.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
 #[error("image id `{text}` is not 64 hexadecimal digits")]
 pub struct InvalidManifestDigest {
-    /// What was given.
     pub text: String,
 }
 
@@ -103,7 +101,7 @@ impl FromStr for ManifestDigest {
     }
 }
 
-/// Why bytes are no manifest.
+/// An error from parsing a manifest.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum InvalidManifest {
@@ -133,16 +131,14 @@ pub enum InvalidManifest {
     ZeroFlag { index: ChunkIndex },
 }
 
-/// What a manifest says about one chunk.
+/// The manifest's description of one chunk.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Chunk {
-    /// Which chunk.
     pub index: ChunkIndex,
     /// Its raw bytes: [`CHUNK_BYTES`], fewer only in the last chunk.
     pub raw_bytes: usize,
     /// Where its frame begins in the pack.
     pub frame_offset_bytes: u64,
-    /// How long its frame is.
     pub frame_bytes: usize,
     /// Whether all its raw bytes are zero.
     pub is_zero: bool,
@@ -152,7 +148,7 @@ pub struct Chunk {
     pub raw_digest: [u8; 32],
 }
 
-/// What the writer found out about one chunk: the chunk without what follows from its place.
+/// The fields of a chunk that do not depend on its position.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct Entry {
     pub(super) frame_bytes: u32,
@@ -264,7 +260,6 @@ impl Manifest {
         self.raw_bytes.div_ceil(CHUNK_BYTES as u64)
     }
 
-    /// How many of them are zero.
     pub fn zero_chunk_count(&self) -> u64 {
         self.zero_chunk_count
     }
@@ -279,13 +274,13 @@ impl Manifest {
         self.frames_bytes + seek_table::encoded_bytes(self.chunk_count())
     }
 
-    /// The pack's last part, behind the frames. It follows from the manifest, so who serves a pack
-    /// need not read it from the file.
+    /// The seek table that ends the pack. It is derived from the manifest, so a server need not
+    /// read it from the file.
     pub fn seek_table(&self) -> Vec<u8> {
         seek_table::encode(self)
     }
 
-    /// The chunk at `index`, or nothing if the image is shorter.
+    /// The chunk at `index`, or `None` if the image is shorter.
     pub fn chunk(&self, index: ChunkIndex) -> Option<Chunk> {
         if index.0 >= self.chunk_count() {
             return None;
@@ -297,7 +292,7 @@ impl Manifest {
         Some(self.chunk_from(index, self.marks[number / CHUNKS_PER_MARK] + since_mark))
     }
 
-    /// The chunk whose frame holds the pack's byte at `offset_bytes`; nothing behind the frames.
+    /// The chunk whose frame holds the pack's byte at `offset_bytes`; `None` past the last frame.
     pub fn chunk_at_pack_offset(&self, offset_bytes: u64) -> Option<Chunk> {
         let mark = self.marks.partition_point(|&mark| mark <= offset_bytes).checked_sub(1)?;
         self.chunks_from(ChunkIndex((mark * CHUNKS_PER_MARK) as u64))
@@ -336,8 +331,8 @@ impl Manifest {
         Ok(())
     }
 
-    /// Whether `frame` is the frame of chunk `index`, without decompressing it. For who serves
-    /// packs; who writes disks decodes, which checks the raw bytes' full digest.
+    /// Verifies a frame without decompressing it, for servers. Disk writers decode instead, which
+    /// checks the full digest of the raw bytes.
     pub fn verify_frame(&self, index: ChunkIndex, frame: &[u8]) -> Result<(), ChunkRefused> {
         let chunk = self.chunk_or_refuse(index)?;
         if frame.len() != chunk.frame_bytes {
@@ -385,7 +380,7 @@ impl Manifest {
         u32::from_le_bytes(array(self.entry_field(number, 0..4)))
     }
 
-    /// The entry of a chunk that exists, and its flags as they stand.
+    /// The entry and raw flags of an existing chunk.
     fn entry(&self, index: ChunkIndex) -> (Entry, u32) {
         let number = index.0 as usize;
         let flags = u32::from_le_bytes(array(self.entry_field(number, 4..8)));
@@ -411,7 +406,7 @@ impl fmt::Debug for Manifest {
     }
 }
 
-/// Checks the header and the length against each other; answers the raw image's length.
+/// Checks the header and the length against each other; returns the raw image's length.
 fn check_header(encoded: &[u8]) -> Result<u64, InvalidManifest> {
     let found_bytes = encoded.len();
     let Some((header, entries)) = encoded.split_first_chunk::<HEADER_BYTES>() else {

@@ -7,9 +7,9 @@
 //! so `zstd -dc pack` yields the raw image byte for byte. A seek table in a skippable frame ends
 //! the file, so that tools which know the seekable format can read it at random.
 //!
-//! The **manifest** says for each chunk how long its frame is, whether it is zero, and two
-//! digests: one of the frame, for who serves it, one of the raw bytes, for who writes them to a
-//! disk. All integers are little endian.
+//! The **manifest** says for each chunk how long its frame is, whether it is zero, and two digests:
+//! one of the frame, for servers, one of the raw bytes, for disk writers. All integers are little
+//! endian.
 //!
 //! ```text
 //! header, 32 bytes        magic "BSMRPACK" | version u32 = 1 | chunk_bytes u32 = 1 MiB
@@ -18,11 +18,11 @@
 //!                         | frame_check [8] (start of the frame's BLAKE3) | raw BLAKE3 [32]
 //! ```
 //!
-//! The BLAKE3 of the manifest ([`ManifestDigest`]) is the image's id. Who holds the id can take
-//! manifest and chunks from anywhere: nothing that differs gets through.
+//! The BLAKE3 of the manifest ([`ManifestDigest`]) is the image's id. A reader with the id can
+//! fetch the manifest and chunks from untrusted sources and detect any change.
 //!
 //! [`Manifest`] reads it, [`ChunkDecoder`] turns frames into verified raw bytes, [`write_pack`]
-//! makes both files from a [`RawSource`] on all cores, [`ChunkEncoder`] makes one frame again.
+//! makes both files from a [`RawSource`] on all cores, [`ChunkEncoder`] re-encodes one frame.
 
 mod blocks;
 mod decode;

@@ -1,22 +1,18 @@
-//! Where the raw bytes of a pack come from.
+//! Sources of raw bytes for a pack.
 
 use std::error::Error;
 use std::io::{self, Read};
 use std::sync::{Condvar, Mutex, PoisonError};
 
-/// What a read from a [`RawSource`] found.
+/// The result of reading from a [`RawSource`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RawBytes {
     /// All zero. The buffer was not touched.
     Zero,
-    /// The buffer holds them. They may be zero all the same.
+    /// The buffer was filled, possibly with zeros.
     Data,
-    /// The image ended. The buffer holds its last bytes, fewer than were asked for; none when it
-    /// had ended before. Only an image of unknown length does this.
-    End {
-        /// How many there were.
-        bytes: usize,
-    },
+    /// A short, possibly empty read at the end of an image of unknown length.
+    End { bytes: usize },
 }
 
 /// A raw image that several threads read at once.
@@ -24,7 +20,6 @@ pub enum RawBytes {
 /// [`super::write_pack`] reads every chunk exactly once and hands chunks out in order, so an
 /// implementation may wait until all bytes before `offset_bytes` were asked for, but no longer.
 pub trait RawSource: Sync {
-    /// Why a read fails.
     type Error: Error + Send + Sync + 'static;
 
     /// Bytes of the raw image, if that is known before it was read.
@@ -40,14 +35,15 @@ pub trait RawSource: Sync {
         0
     }
 
-    /// Reads the same as [`Self::read`] would, where that costs no more than a copy: then who needs only the bytes gets them
-    /// sooner than from somebody who also compresses them. Nothing where it costs more, would wait, fails, or can be done only once.
+    /// Like [`Self::read`], but only if it costs no more than a copy, so that hashing need not wait
+    /// for compression. Returns `None` if the read would cost more, block, fail or consume the
+    /// data.
     fn copy(&self, _offset_bytes: u64, _into: &mut [u8]) -> Option<RawBytes> {
         None
     }
 }
 
-/// A raw image that comes as a stream: readers take turns.
+/// A streamed raw image. Reads are serialised in offset order.
 #[derive(Debug)]
 pub struct SequentialSource<R> {
     raw_bytes: Option<u64>,
@@ -70,8 +66,7 @@ enum StreamState {
 }
 
 impl<R: Read + Send> SequentialSource<R> {
-    /// The stream `reader`. It must yield `raw_bytes`, or is the image as far as it goes when
-    /// nobody knows how far that is.
+    /// `reader` must yield `raw_bytes`. If that is `None`, the image ends with the stream.
     pub fn new(reader: R, raw_bytes: Option<u64>) -> Self {
         let stream = Stream { reader, position_bytes: 0, state: StreamState::Open };
         Self { raw_bytes, stream: Mutex::new(stream), advanced: Condvar::new() }

@@ -12,22 +12,20 @@ use super::{Extent, Geometry, Patch};
 const CRC: Crc<u32> = Crc::<u32>::new(&CRC_32_ISO_HDLC);
 
 const SIGNATURE: &[u8; 8] = b"EFI PART";
-/// Bytes of the header that mean something and that its CRC covers (UEFI 2.10, 5.3.2).
+/// The defined part of the header, which its CRC covers (UEFI 2.10, 5.3.2).
 const HEADER_BYTES: usize = 92;
-/// Where the primary header is.
 const PRIMARY_LBA: u64 = 1;
-/// Where the primary entries are, unless the image says otherwise.
+/// The default location of the primary entries.
 const PRIMARY_ENTRIES_LBA: u64 = 2;
 /// The largest table of entries read, in bytes: 64 times the usual 16 KiB.
 const ENTRIES_LIMIT_BYTES: u64 = 1024 * 1024;
 /// Smallest entry the specification allows, in bytes.
 const ENTRY_LEAST_BYTES: u32 = 128;
-/// Entries of a table that we make, and the size of each in bytes (UEFI 2.10, 5.3.1: 16 KiB at least).
+/// The entry count of a new table (UEFI 2.10, 5.3.1: at least 16 KiB).
 const NEW_ENTRY_COUNT: u32 = 128;
 /// Revision 1.0 of the header.
 const REVISION: u32 = 0x0001_0000;
 
-/// What a partition is for.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum PartitionType {
     /// EFI system partition.
@@ -51,7 +49,7 @@ impl PartitionType {
     }
 }
 
-/// Where the fields of the header are.
+/// Byte ranges of the header fields.
 mod field {
     use super::Range;
 
@@ -72,13 +70,13 @@ mod field {
 /// A partition of the table.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct GptPartition {
-    /// Its place in the table, from 1: the number by which firmware and kernel call it.
+    /// The 1-based position in the table, as used by the firmware and the kernel.
     pub number: u32,
-    /// What tells it from every other partition.
+    /// The unique partition GUID.
     pub guid: Uuid,
     /// Its name, of 36 UTF-16 units at the most.
     pub name: String,
-    /// Where it is, which may be outside of the disk.
+    /// May lie outside the disk.
     pub extent: Extent,
 }
 
@@ -86,11 +84,10 @@ pub struct GptPartition {
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("all {entry_count} entries of the GPT are taken")]
 pub struct NoFreeEntry {
-    /// How many it has.
     pub entry_count: u32,
 }
 
-/// A valid GPT, as one of its two copies has it.
+/// A valid GPT, read from either copy.
 #[derive(Clone, Debug)]
 pub struct Gpt {
     sector_bytes: u64,
@@ -231,7 +228,7 @@ impl Gpt {
         })
     }
 
-    /// What partitions may use, in bytes.
+    /// The byte range available to partitions.
     pub fn usable(&self) -> Range<u64> {
         let end_lba = self.u64(field::LAST_USABLE_LBA).saturating_add(1);
         let bytes = |lba: u64| lba.saturating_mul(self.sector_bytes);
@@ -244,7 +241,7 @@ impl Gpt {
         other == last_lba(disk)
     }
 
-    /// Takes the whole of `disk` into use: the backup at its end, all but it usable.
+    /// Extends the usable range up to the backup table at the end of `disk`.
     pub fn stretch_to(&mut self, disk: Geometry) {
         let last_usable = last_lba(disk).saturating_sub(1 + self.entries_sectors());
         self.set(field::LAST_USABLE_LBA, &last_usable.to_le_bytes());
@@ -303,8 +300,8 @@ impl Gpt {
         Ok(())
     }
 
-    /// What makes it the table of `disk`: the backup at its end, then the primary copy. The first has to be durable before
-    /// the second is written: a cut in between leaves one valid table, and the next reader takes that one.
+    /// The writes that store the table: the backup, then the primary copy. Sync the first before
+    /// writing the second, so that a crash always leaves one valid table.
     pub fn copies(&self, disk: Geometry) -> [[Patch; 2]; 2] {
         let last = last_lba(disk);
         let backup_entries_lba = last.saturating_sub(self.entries_sectors());

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::{Extent, Geometry};
 
-/// What an MBR takes, whatever the size of the disk's sectors.
+/// The size of an MBR, regardless of the disk's sector size.
 const SECTOR_BYTES: usize = 512;
 const ENTRIES_OFFSET: usize = 446;
 const ENTRY_BYTES: usize = 16;
@@ -14,9 +14,8 @@ const BOOT_SIGNATURE: [u8; 2] = [0x55, 0xaa];
 const TYPE_PROTECTIVE: u8 = 0xee;
 /// Type of a Linux file system.
 const TYPE_LINUX: u8 = 0x83;
-/// Cylinder, head and sector of what they cannot express; everybody uses the LBA.
+/// The CHS value for an out-of-range address. Readers use the LBA instead.
 const CHS_BEYOND: [u8; 3] = [0xfe, 0xff, 0xff];
-/// Those of the sector behind the MBR.
 const CHS_OF_SECTOR_1: [u8; 3] = [0x00, 0x02, 0x00];
 /// Sectors that an entry's 32-bit fields can address: 2 TiB of 512-byte sectors.
 const ADDRESSABLE_SECTORS: u64 = 1 << 32;
@@ -40,10 +39,10 @@ pub enum CannotAdd {
     /// Ironic's limit too: the config drive takes the fourth slot or none.
     #[error("all 4 primary entries of the MBR are taken")]
     NoFreeEntry,
-    /// Placed beyond what the 32-bit fields of an entry can say.
+    /// The partition is beyond the range of an entry's 32-bit fields.
     #[error("partition would end at sector {end_sector}, an MBR reaches {ADDRESSABLE_SECTORS}")]
     Unaddressable {
-        /// First sector behind it.
+        /// The exclusive end.
         end_sector: u64,
     },
 }
@@ -143,7 +142,7 @@ impl Mbr {
         Ok(found)
     }
 
-    /// What partitions may use, in bytes: what is behind the table and can be addressed by an entry.
+    /// The byte range available to partitions: after the table, and addressable by an entry.
     pub const fn usable(&self) -> Range<u64> {
         self.unit_bytes..(ADDRESSABLE_SECTORS - 1) * self.unit_bytes
     }
@@ -151,7 +150,7 @@ impl Mbr {
     /// Adds a partition in the first free entry.
     ///
     /// # Errors
-    /// When there is no free entry, or none can say where the partition is.
+    /// When there is no free entry, or the partition is not addressable.
     pub fn add(&mut self, extent: Extent) -> Result<(), CannotAdd> {
         let free =
             self.entries().position(|entry| !is_used(entry)).ok_or(CannotAdd::NoFreeEntry)?;
@@ -163,12 +162,13 @@ impl Mbr {
         self.partitions().count() == ENTRY_COUNT
     }
 
-    /// Adds a logical partition behind all others, with its record at `record_offset_bytes`. The extended partition grows to hold it.
-    /// `last` is the offset and content of the last record in its chain. Returns the sectors to write, in an order in which the table
-    /// is valid after each.
+    /// Adds a logical partition after all others, with its record at `record_offset_bytes`. The
+    /// extended partition grows to hold it. `last` is the offset and content of the last record in
+    /// its chain. Returns the sectors to write, in an order in which the table is valid after each.
     ///
     /// # Errors
-    /// When the last partition on the disk is not an extended one, or no entry can say where the partition is.
+    /// When the last partition on the disk is not an extended one, or the partition is not
+    /// addressable.
     pub fn add_logical(
         &mut self,
         record_offset_bytes: u64,
@@ -222,7 +222,7 @@ impl Mbr {
         Ok(())
     }
 
-    /// What the disk begins with. Written in one transfer, the old table or the new one is there.
+    /// The encoded table. Write it in one transfer to replace the old table atomically.
     pub const fn sector(&self) -> &[u8; SECTOR_BYTES] {
         &self.sector
     }
@@ -233,9 +233,8 @@ impl Mbr {
     }
 }
 
-/// The first sector that `disk` has to have beside a GPT, if it is another one than `sector`: an empty one becomes a
-/// protective MBR, and that covers the disk. A hybrid one is left as it is: what its other entries cover is their maker's
-/// business.
+/// The protective MBR that covers `disk`, if it differs from `sector`. An empty sector gets a new
+/// one. A hybrid MBR is left unchanged, because its layout is deliberate.
 pub fn protective(sector: &[u8; SECTOR_BYTES], disk: Geometry) -> Option<[u8; SECTOR_BYTES]> {
     let mut new = *sector;
     if *sector == [0; SECTOR_BYTES] {
@@ -251,7 +250,7 @@ pub fn protective(sector: &[u8; SECTOR_BYTES], disk: Geometry) -> Option<[u8; SE
     if !new.ends_with(&BOOT_SIGNATURE) || types != [TYPE_PROTECTIVE, 0, 0, 0] {
         return None;
     }
-    // UEFI 2.10, 5.2.3: all ones when the disk is larger than the field can say.
+    // UEFI 2.10, 5.2.3: all ones when the disk is larger than the field can express.
     let last_lba = (disk.size_bytes / disk.sector_bytes).saturating_sub(1);
     let sectors = u32::try_from(last_lba).unwrap_or(u32::MAX);
     entry_mut(&mut new, 0)[12..16].copy_from_slice(&sectors.to_le_bytes());

@@ -1,5 +1,4 @@
-//! Partition tables, GPT and MBR: read from the bytes of a disk, which nobody vouches for, changed, and given back as the
-//! bytes to write. Reading and writing the disk itself is the caller's part.
+//! Parses and edits untrusted GPT and MBR partition tables. The caller performs all disk I/O.
 
 mod gpt;
 mod mbr;
@@ -9,25 +8,22 @@ pub use mbr::{CannotAdd, LogicalPartition, Mbr, is_protective, protective};
 
 use std::ops::Range;
 
-/// Partitions start and end on multiples of this, in bytes, as every partitioning tool has it.
+/// The alignment of partition boundaries, as in common partitioning tools.
 pub const PARTITION_ALIGNMENT_BYTES: u64 = 1 << 20;
 
 /// A range of a disk, in bytes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Extent {
-    /// Where it begins.
     pub offset_bytes: u64,
-    /// How long it is.
     pub size_bytes: u64,
 }
 
 impl Extent {
-    /// First byte behind it.
+    /// The exclusive end.
     pub const fn end_bytes(self) -> u64 {
         self.offset_bytes.saturating_add(self.size_bytes)
     }
 
-    /// The same as a range of bytes.
     pub const fn range(self) -> Range<u64> {
         self.offset_bytes..self.end_bytes()
     }
@@ -41,21 +37,18 @@ impl Extent {
     }
 }
 
-/// What a partition table has to know of its disk.
+/// The disk parameters that a partition table depends on.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Geometry {
-    /// Size of the disk.
     pub size_bytes: u64,
     /// Its logical sectors, the unit of partition tables: 512 or 4096 bytes.
     pub sector_bytes: u64,
 }
 
-/// Bytes that belong at a place of the disk.
+/// Bytes to write at a disk offset.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Patch {
-    /// Where on the disk.
     pub offset_bytes: u64,
-    /// What.
     pub bytes: Vec<u8>,
 }
 
@@ -69,8 +62,8 @@ pub enum Table {
 }
 
 impl Table {
-    /// The table of a disk; `None` when it has none that is valid. `read_at` fills a buffer from an offset in bytes on,
-    /// and is asked for nothing behind the disk's end.
+    /// The table of a disk; `None` when it has none that is valid. `read_at` fills a buffer from a
+    /// byte offset, and is never called beyond the disk's end.
     ///
     /// # Errors
     /// Those of `read_at`.
@@ -93,8 +86,8 @@ impl Table {
         }
     }
 
-    /// Where a new partition goes: at the end of `disk`, `preferred_bytes` long or, where that does not fit behind the last
-    /// partition, at least `least_bytes`.
+    /// Where a new partition goes: at the end of `disk`, `preferred_bytes` long or, where that does
+    /// not fit after the last partition, at least `least_bytes`.
     pub fn place_at_end(
         &self,
         disk: Geometry,
@@ -111,7 +104,7 @@ impl Table {
     }
 }
 
-/// A partition at the end of what is free.
+/// Places a partition at the end of `free`.
 fn place(free: Range<u64>, preferred_bytes: u64, least_bytes: u64) -> Option<Extent> {
     let align = PARTITION_ALIGNMENT_BYTES;
     let end = free.end / align * align;

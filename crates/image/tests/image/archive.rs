@@ -28,7 +28,7 @@ fn unpack(tar: Vec<u8>) -> io::Result<Vec<u8>> {
 }
 
 #[test]
-fn every_sparse_format_gives_the_files_bytes() {
+fn extracts_every_sparse_format() {
     for format in ["gnu", "posix", "posix --sparse-version=0.0", "posix --sparse-version=0.1"] {
         let (disk, tar) = archive(&format!("tar -cS --format={format} disk.raw"));
         assert!(tar.len() < disk.len() / 4, "{format} is not sparse");
@@ -38,13 +38,13 @@ fn every_sparse_format_gives_the_files_bytes() {
 }
 
 #[test]
-fn a_wrong_map_is_refused() {
+fn rejects_invalid_sparse_map() {
     let (_, tar) = archive("tar -cS --format=posix disk.raw | sed s/^131072$/031072/");
     assert_eq!(unpack(tar).map(drop).unwrap_err().kind(), io::ErrorKind::InvalidData);
 }
 
 #[test]
-fn a_compressed_disk_is_not_skipped_for_another() {
+fn search_does_not_skip_compressed_disk() {
     for order in ["os.raw.gz disk.raw", "disk.raw os.raw.gz"] {
         let (_, tar) = archive(&format!("gzip <disk.raw >os.raw.gz; tar -c {order}"));
         assert!(unpack(tar).map(drop).unwrap_err().to_string().contains("os.raw.gz"));

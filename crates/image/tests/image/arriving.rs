@@ -10,7 +10,7 @@ use bessemer_image::pack::RawSource;
 
 use crate::sample::{LIMIT_BYTES, MIB, Sample};
 
-/// A source of which nobody may ask for more than has arrived.
+/// A source that forbids reads beyond the downloaded prefix.
 struct Arriving {
     bytes: Vec<u8>,
     arrived_bytes: AtomicU64,
@@ -32,7 +32,7 @@ impl ReadAt for Arriving {
 }
 
 #[test]
-fn what_has_arrived_is_copied_and_the_rest_is_not_waited_for() {
+fn copy_returns_available_data_without_blocking() {
     let sample = Sample::new(8 * MIB);
     let raw = fs::read(sample.path("raw")).unwrap();
     let bytes = fs::read(sample.convert("qcow2", &[])).unwrap();

@@ -1,4 +1,4 @@
-//! Compressed sources: what every tool writes is read, what is damaged is not.
+//! Decompression accepts the output of each tool and rejects corrupt input.
 
 use std::io::{self, Read as _, Write as _};
 
@@ -42,7 +42,7 @@ fn sample() -> Vec<u8> {
 }
 
 #[test]
-fn what_is_compressed_is_recognised_and_read() {
+fn detects_and_decompresses_every_format() {
     for compression in ALL {
         let source = compress(compression, &sample());
         assert_eq!(probe(&source), Content::Compressed(compression));
@@ -52,7 +52,7 @@ fn what_is_compressed_is_recognised_and_read() {
 
 /// As `cat a.gz b.gz` and parallel compressors make it.
 #[test]
-fn several_streams_one_behind_the_other_are_one_source() {
+fn reads_concatenated_streams() {
     for compression in ALL {
         let halves = sample();
         let (first, second) = halves.split_at(1_000_003);
@@ -62,7 +62,7 @@ fn several_streams_one_behind_the_other_are_one_source() {
 }
 
 #[test]
-fn a_truncated_or_damaged_source_is_an_error_and_never_a_shorter_image() {
+fn rejects_truncated_or_corrupt_stream() {
     for compression in ALL {
         let source = compress(compression, &sample());
         for cut in [source.len() - 1, source.len() - 9, source.len() / 2, 20] {
@@ -83,7 +83,7 @@ fn a_truncated_or_damaged_source_is_an_error_and_never_a_shorter_image() {
 
 /// A stream may not demand more memory than is allowed: here 1 GiB of dictionary.
 #[test]
-fn a_stream_that_demands_too_much_memory_is_refused() {
+fn rejects_stream_over_memory_limit() {
     let mut options = liblzma::stream::LzmaOptions::new_preset(0).unwrap();
     options.dict_size(1 << 30);
     let mut filters = liblzma::stream::Filters::new();

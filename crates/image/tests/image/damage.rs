@@ -1,4 +1,4 @@
-//! Damaged images: whatever stands in the tables, reading ends, with bytes or an error.
+//! Reading a corrupt image must terminate with data or an error.
 
 use std::fs;
 use std::sync::LazyLock;
@@ -10,7 +10,7 @@ use proptest::prelude::*;
 
 use crate::sample::{LIMIT_BYTES, MIB, Sample};
 
-/// How images are made whose every reader is tried: QEMU's name of the format, and options.
+/// QEMU format names and options that together cover every reader.
 const KINDS: [(&str, &[&str]); 10] = [
     ("qcow2", &["-o", "cluster_size=4k"]),
     ("qcow2", &["-c"]),

@@ -1,4 +1,4 @@
-//! Disks of 1 TiB with next to nothing on them: read in seconds, from little.
+//! Nearly empty 1 TiB disks must be fast and cheap to read.
 
 use std::fs::File;
 
@@ -11,7 +11,7 @@ use crate::sample::{MIB, Sample, open, run, text};
 
 const TIB: u64 = 1 << 40;
 
-/// What a guest wrote: a byte, where, and how often.
+/// Guest writes as (fill byte, offset, length).
 const WRITES: [(u8, u64, u64); 4] =
     [(1, 0, 512), (2, TIB / 2 - 512, 1024), (3, TIB - (70 << 10), 3 << 10), (4, TIB - 512, 512)];
 
@@ -28,7 +28,7 @@ fn expected(chunk_start: u64) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn huge_disks_are_read_as_sparse_as_they_are() {
+fn reads_huge_disks_sparsely() {
     for (format, options) in [
         ("qcow2", "cluster_size=64k"),
         ("qcow2", "cluster_size=64k,extended_l2=on"),

@@ -8,7 +8,7 @@ use bessemer_image::pack::{RawBytes, RawSource as _};
 
 use crate::sample::{MIB, Sample, assert_reads_like_qemu, open, run, text};
 
-/// Has zeros written like data: the image is full.
+/// Writes zeros as data, so that the image is fully allocated.
 const FULL: &str = "-S 0";
 
 /// A format by QEMU's name, and arguments of `qemu-img convert`.
@@ -57,7 +57,7 @@ fn assert_kinds(bytes: usize, kinds: impl Iterator<Item = &'static (&'static str
 }
 
 #[test]
-fn an_empty_disk() {
+fn reads_empty_disk() {
     // QEMU makes these, and cannot read them.
     let has_oracle = |(format, arguments): &&(&str, &str)| {
         *format != "vmdk" && !(*format == "vpc" && arguments.contains("fixed"))
@@ -66,26 +66,27 @@ fn an_empty_disk() {
 }
 
 #[test]
-fn a_sector_and_odd_sizes() {
+fn reads_single_sector_and_odd_sizes() {
     for bytes in [512, 1000, 65_536 - 512, 65_536 + 512, 3 * MIB + 5 * 512] {
         assert_kinds(bytes, KINDS.iter());
     }
 }
 
-/// More than a table of VMDK's covers, and than the largest block here.
+/// Larger than one VMDK grain table's range, and than the largest block size tested.
 #[test]
-fn several_tables_and_blocks() {
+fn reads_several_tables_and_blocks() {
     assert_kinds(40 * MIB + 77 * 512, KINDS.iter());
 }
 
-/// Data on both sides of 2 GiB, where signed offsets of 32 bits end. Kinds that allocate ahead have it there in the file, too.
+/// Data on both sides of 2 GiB, where signed 32-bit offsets overflow. Preallocated images cross
+/// that boundary in the file too.
 #[test]
-fn three_gibibytes() {
+fn reads_across_2_gib_boundary() {
     const BYTES: usize = 3 << 30;
     let stretches = [0, (2 << 30) - MIB, BYTES - 2 * MIB];
     let starts = stretches.into_iter().flat_map(|start| (start..start + 2 * MIB).step_by(200_000));
     let disk = Sample::with_data_at(BYTES, starts);
-    // Full ones are laid out as those that allocate ahead, and would write 3 GiB each.
+    // Fully allocated images have the preallocated layout, and would write 3 GiB each.
     for (format, arguments) in KINDS.iter().filter(|(_, arguments)| *arguments != FULL) {
         let image = disk.convert(format, &words(arguments));
         let (ours, oracle) =
@@ -93,13 +94,13 @@ fn three_gibibytes() {
         write_guest(format, &image, &ours);
         let [our_bytes, bytes] = [&ours, &oracle].map(|raw| fs::metadata(raw).unwrap().len());
         assert_eq!(our_bytes, bytes, "{format} {arguments}");
-        // It passes over what is a hole in both.
+        // `compare` skips ranges that are holes in both files.
         run("qemu-img", &["compare", "-f", "raw", "-F", "raw", text(&ours), text(&oracle)]);
         fs::remove_file(ours).unwrap();
     }
 }
 
-/// Writes what our reader says that the guest sees, with holes for zeros.
+/// Decodes the image with our reader into a sparse file.
 fn write_guest(format: &str, image: &Path, raw: &Path) {
     let (image, raw) = (open(format, image).unwrap(), File::create(raw).unwrap());
     raw.set_len(image.virtual_bytes()).unwrap();

@@ -1,4 +1,4 @@
-//! Packs made, read, damaged, and read by zstd itself.
+//! Pack round trips, corruption, and compatibility with zstd.
 
 use std::fs::File;
 use std::io::{self, Cursor, Write};
@@ -77,7 +77,7 @@ fn decoding_every_chunk_gives_the_raw_image() {
 }
 
 #[test]
-fn an_empty_image_is_a_pack_of_no_chunks() {
+fn packs_empty_image_without_chunks() {
     let (packed, pack) = pack(&[], 1);
     assert_eq!(packed.manifest.chunk_count(), 0);
     assert_eq!(packed.manifest.pack_bytes(), pack.len() as u64);
@@ -86,7 +86,7 @@ fn an_empty_image_is_a_pack_of_no_chunks() {
 
 /// Healing and replicas rely on it.
 #[test]
-fn the_same_image_gives_the_same_pack_whatever_the_number_of_workers() {
+fn packing_is_independent_of_worker_count() {
     let raw = raw_image(9);
     let (first, first_pack) = pack(&raw, 1);
     let (second, second_pack) = pack(&raw, 4);
@@ -103,7 +103,7 @@ fn the_same_image_gives_the_same_pack_whatever_the_number_of_workers() {
 }
 
 #[test]
-fn the_zstd_tool_yields_the_raw_image() {
+fn zstd_tool_decompresses_pack() {
     let raw = raw_image(5);
     let (_, pack) = pack(&raw, 2);
     let mut file = tempfile::NamedTempFile::new().unwrap();
@@ -114,7 +114,7 @@ fn the_zstd_tool_yields_the_raw_image() {
 }
 
 #[test]
-fn a_damaged_frame_is_refused_by_both_checks() {
+fn verify_and_decode_reject_corrupt_frame() {
     let raw = raw_image(2);
     let (Packed { manifest, .. }, pack) = pack(&raw, 1);
     let mut decoder = ChunkDecoder::new().unwrap();
@@ -136,7 +136,7 @@ fn a_damaged_frame_is_refused_by_both_checks() {
 
 /// A valid frame of other bytes, longer ones included, is refused and never overruns the buffer.
 #[test]
-fn a_frame_of_other_bytes_is_refused() {
+fn rejects_valid_frame_with_wrong_content() {
     let raw = raw_image(3);
     let (Packed { manifest, .. }, pack) = pack(&raw, 1);
     let mut decoder = ChunkDecoder::new().unwrap();
@@ -151,7 +151,7 @@ fn a_frame_of_other_bytes_is_refused() {
     assert_eq!(beyond.refusal, Refusal::NoSuchChunk { chunk_count: 4 });
 }
 
-/// Takes `left` bytes, then says that the disk is full.
+/// Accepts `left` bytes, then reports a full disk.
 struct FullDisk {
     left: usize,
 }
@@ -172,7 +172,7 @@ impl Write for FullDisk {
 }
 
 #[test]
-fn a_full_disk_ends_the_work_with_that_error() {
+fn packing_reports_full_disk() {
     let raw = raw_image(30);
     let source = SequentialSource::new(raw.as_slice(), Some(raw.len() as u64));
     let mut disk = FullDisk { left: CHUNK_BYTES * 3 };
@@ -181,9 +181,9 @@ fn a_full_disk_ends_the_work_with_that_error() {
     assert_eq!(source.kind(), io::ErrorKind::StorageFull);
 }
 
-/// A stream whose length nobody knows ends where it ends: within a chunk, at its end, or at once.
+/// The stream may end within a chunk, at a chunk boundary, or immediately.
 #[test]
-fn a_stream_of_unknown_length_becomes_the_same_pack() {
+fn packs_stream_of_unknown_length() {
     let raw = raw_image(9);
     for bytes in [raw.len(), 9 * CHUNK_BYTES, 5 * CHUNK_BYTES, 1, 0] {
         for workers in [1, 4] {
@@ -201,7 +201,7 @@ fn a_stream_of_unknown_length_becomes_the_same_pack() {
 }
 
 #[test]
-fn a_stream_that_ends_early_is_the_error_of_the_first_missing_byte() {
+fn reports_offset_of_truncated_stream() {
     let raw = raw_image(10);
     let source = SequentialSource::new(&raw[..4 * CHUNK_BYTES + 5], Some(raw.len() as u64));
     let error = write_pack(&source, &mut Vec::new(), &options(4), |_| {}).unwrap_err();
@@ -210,7 +210,7 @@ fn a_stream_that_ends_early_is_the_error_of_the_first_missing_byte() {
     assert_eq!(source.kind(), io::ErrorKind::UnexpectedEof);
 }
 
-/// An image of which most can be copied.
+/// A source that supports `copy` for most chunks.
 struct Copied<'a>(&'a [u8]);
 
 impl RawSource for Copied<'_> {
@@ -234,7 +234,7 @@ impl RawSource for Copied<'_> {
 }
 
 #[test]
-fn a_digest_that_runs_ahead_is_the_same() {
+fn hashing_ahead_gives_same_digest() {
     let raw = raw_image(23);
     for workers in [1, 4] {
         let packed = write_pack(&Copied(&raw), &mut Vec::new(), &options(workers), |_| {}).unwrap();
@@ -243,7 +243,7 @@ fn a_digest_that_runs_ahead_is_the_same() {
 }
 
 #[test]
-fn a_file_is_a_source_and_progress_reaches_its_length() {
+fn packs_file_and_reports_full_progress() {
     let raw = raw_image(4);
     let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     std::fs::write(&path, &raw).unwrap();

@@ -11,7 +11,7 @@ use crate::sample::{
 };
 
 #[test]
-fn every_cluster_size_reads_as_qemu_reads_it() {
+fn reads_every_cluster_size_like_qemu() {
     let disk = Sample::new(5 * MIB);
     for bits in 9..=21 {
         let size = format!("cluster_size={}", 1 << bits);
@@ -31,7 +31,7 @@ fn every_cluster_size_reads_as_qemu_reads_it() {
 }
 
 #[test]
-fn an_image_that_was_never_written_reads_as_qemu_reads_it() {
+fn reads_unwritten_image_like_qemu() {
     let disk = Sample::new(0);
     let image = disk.path("empty.qcow2");
     run("qemu-img", &["create", "-f", "qcow2", text(&image), "40M"]);
@@ -41,7 +41,7 @@ fn an_image_that_was_never_written_reads_as_qemu_reads_it() {
 /// Written by a guest, not by a conversion: subclusters, zero clusters and a snapshot that shares
 /// and hides clusters.
 #[test]
-fn images_with_a_history_read_as_qemu_reads_them() {
+fn reads_modified_images_like_qemu() {
     for extended in ["off", "on"] {
         let disk = Sample::new(8 * MIB);
         let image = disk.convert("qcow2", &["-o", &format!("extended_l2={extended}")]);
@@ -63,7 +63,7 @@ fn images_with_a_history_read_as_qemu_reads_them() {
 }
 
 #[test]
-fn what_is_not_self_contained_is_refused_by_name() {
+fn rejects_external_dependencies() {
     let disk = Sample::new(MIB);
     let raw = disk.path("raw");
     let image = disk.path("image");
@@ -95,7 +95,7 @@ fn what_is_not_self_contained_is_refused_by_name() {
 
 /// A valid image with one field of the header changed.
 #[test]
-fn every_rule_of_the_header_is_checked() {
+fn rejects_invalid_header_fields() {
     let disk = Sample::new(MIB);
     let valid = fs::read(disk.convert("qcow2", &[])).unwrap();
     let changed = |at, bytes: &[u8]| refusal_of_changed("qcow2", &valid, at, bytes).unwrap();
@@ -127,7 +127,7 @@ fn every_rule_of_the_header_is_checked() {
 }
 
 #[test]
-fn a_truncated_image_names_the_offset_and_the_length_of_the_file() {
+fn reports_offset_and_length_of_truncated_image() {
     let disk = Sample::new(6 * MIB);
     for options in [&[] as &[&str], &["-c"], &["-c", "-o", "compression_type=zstd"]] {
         let path = disk.convert("qcow2", options);

@@ -34,7 +34,7 @@ impl Sample {
         Self::with_data_at(bytes, (0..bytes).step_by(300 << 10))
     }
 
-    /// The same with such data from each of `starts` on, and nowhere else.
+    /// Like `new`, with data only at `starts`.
     pub(crate) fn with_data_at(bytes: usize, starts: impl Iterator<Item = usize>) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let raw = File::create(directory.path().join("raw")).unwrap();
@@ -67,7 +67,7 @@ impl Sample {
         image
     }
 
-    /// A file with what `qemu-img` says that the guest sees.
+    /// Decodes the image with `qemu-img` into a raw file.
     pub(crate) fn oracle(&self, format: &str, image: &Path) -> PathBuf {
         let raw = self.path("oracle");
         run("qemu-img", &["convert", "-f", format, "-O", "raw", text(image), text(&raw)]);
@@ -88,7 +88,7 @@ pub(crate) fn refusal(format: &str, image: &Path) -> DiskFault {
 
 /// Reads the guest in pieces of `step` bytes.
 pub(crate) fn guest(image: &Disk<SourceFile>, step: usize) -> Result<Vec<u8>, DiskError> {
-    // What the reader calls zero it must not have touched, so the buffer starts as zeros.
+    // The reader leaves the buffer untouched for zero ranges, so it starts zeroed.
     let mut guest = vec![0; image.virtual_bytes() as usize];
     for (number, piece) in guest.chunks_mut(step).enumerate() {
         let zero = image.read((number * step) as u64, piece)? == RawBytes::Zero;
@@ -100,13 +100,13 @@ pub(crate) fn guest(image: &Disk<SourceFile>, step: usize) -> Result<Vec<u8>, Di
 pub(crate) fn assert_reads_like_qemu(sample: &Sample, format: &str, image: &Path, what: &str) {
     let oracle = fs::read(sample.oracle(format, image)).unwrap();
     let image = open(format, image).unwrap();
-    // A chunk, and a size that falls across everything.
+    // The chunk size, and a size that straddles all boundaries.
     for step in [MIB, 77_777] {
         assert!(guest(&image, step).unwrap() == oracle, "{format} {what}, read by {step}");
     }
 }
 
-/// What a valid image is refused for with some bytes changed.
+/// Patches a valid image and returns the resulting fault.
 pub(crate) fn refusal_of_changed(
     format: &str,
     valid: &[u8],

@@ -7,7 +7,7 @@ use bessemer_image::disk::DiskFault as E;
 use crate::sample::{MIB, Sample, assert_reads_like_qemu, refusal_of_changed, run, text};
 
 #[test]
-fn images_with_a_history_read_as_qemu_reads_them() {
+fn reads_modified_images_like_qemu() {
     let disk = Sample::new(8 * MIB);
     let image = disk.convert("vdi", &[]);
     run(
@@ -18,7 +18,7 @@ fn images_with_a_history_read_as_qemu_reads_them() {
 }
 
 #[test]
-fn every_rule_of_the_header_is_checked() {
+fn rejects_invalid_header_fields() {
     let disk = Sample::new(MIB);
     let valid = fs::read(disk.convert("vdi", &[])).unwrap();
     let changed = |at, bytes: &[u8]| refusal_of_changed("vdi", &valid, at, bytes).unwrap();

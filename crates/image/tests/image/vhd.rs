@@ -7,7 +7,7 @@ use bessemer_image::disk::DiskFault as E;
 use crate::sample::{MIB, Sample, assert_reads_like_qemu, refusal, refusal_of_changed, run, text};
 
 #[test]
-fn images_with_a_history_read_as_qemu_reads_them() {
+fn reads_modified_images_like_qemu() {
     let disk = Sample::new(8 * MIB);
     let image = disk.convert("vpc", &[]);
     run(
@@ -18,7 +18,7 @@ fn images_with_a_history_read_as_qemu_reads_them() {
 }
 
 #[test]
-fn what_has_no_footer_is_refused() {
+fn rejects_missing_footer() {
     let disk = Sample::new(MIB);
     assert!(matches!(refusal("vpc", &disk.path("raw")), E::NoMark));
     let disk = Sample::new(0);
@@ -26,7 +26,7 @@ fn what_has_no_footer_is_refused() {
 }
 
 #[test]
-fn a_truncated_fixed_image_is_refused() {
+fn rejects_truncated_fixed_image() {
     let disk = Sample::new(3 * MIB);
     let options = "subformat=fixed,force_size=on";
     let whole = fs::read(disk.convert("vpc", &["-o", options])).unwrap();
@@ -35,9 +35,9 @@ fn a_truncated_fixed_image_is_refused() {
     assert!(matches!(refused, E::Truncated { what: "disk", .. }), "{refused}");
 }
 
-/// The checksum is mended after each change but the first.
+/// The checksum is fixed up after each change but the first.
 #[test]
-fn every_rule_of_the_headers_is_checked() {
+fn rejects_invalid_header_fields() {
     let disk = Sample::new(MIB);
     let valid = fs::read(disk.convert("vpc", &["-o", "subformat=dynamic"])).unwrap();
     let raw = refusal_of_changed("vpc", &valid, 60, &[1]).unwrap();

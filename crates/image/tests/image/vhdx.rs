@@ -9,7 +9,7 @@ use crate::sample::{MIB, Sample, refusal_of_changed, run, text};
 /// Past the blocks of the first sector bitmap (4 GiB in blocks of 1 MiB): its entry in the table
 /// has to be skipped.
 #[test]
-fn images_with_a_history_read_as_qemu_reads_them() {
+fn reads_modified_images_like_qemu() {
     let disk = Sample::new(0);
     let image = disk.path("image");
     let options = "block_size=1M,subformat=dynamic";
@@ -32,7 +32,7 @@ fn images_with_a_history_read_as_qemu_reads_them() {
 }
 
 #[test]
-fn every_rule_of_the_headers_is_checked() {
+fn rejects_invalid_header_fields() {
     let disk = Sample::new(MIB);
     let valid = fs::read(disk.convert("vhdx", &[])).unwrap();
     let changed = |at, bytes: &[u8]| refusal_of_changed("vhdx", &valid, at, bytes);
@@ -46,9 +46,9 @@ fn every_rule_of_the_headers_is_checked() {
     assert!(matches!(both, E::Malformed { what: "checksum of both region tables", .. }), "{both}");
 }
 
-/// As a machine leaves it that lost its power: QEMU would have to replay the log.
+/// The state after a power loss, in which QEMU would replay the log.
 #[test]
-fn an_image_with_a_log_is_refused_as_dirty() {
+fn rejects_image_with_log_as_dirty() {
     let disk = Sample::new(MIB);
     let mut image = fs::read(disk.convert("vhdx", &[])).unwrap();
     for at in [64 << 10, 128 << 10] {

@@ -8,7 +8,7 @@ use bessemer_image::format::{Content, probe};
 use crate::sample::{MIB, Sample, assert_reads_like_qemu, refusal, refusal_of_changed, run, text};
 
 #[test]
-fn images_with_a_history_read_as_qemu_reads_them() {
+fn reads_modified_images_like_qemu() {
     let disk = Sample::new(8 * MIB);
     let image = disk.convert("vmdk", &["-o", "zeroed_grain=on"]);
     let writes = ["write -P 7 1M 3k", "write -z 2M 128k", "write -P 9 7M 64k"];
@@ -20,7 +20,7 @@ fn images_with_a_history_read_as_qemu_reads_them() {
 }
 
 #[test]
-fn what_is_not_one_file_is_refused_by_name() {
+fn rejects_multi_file_images() {
     let disk = Sample::new(MIB);
     let split = disk.convert("vmdk", &["-o", "subformat=twoGbMaxExtentSparse"]);
     let descriptor = fs::read(&split).unwrap();
@@ -40,7 +40,7 @@ fn what_is_not_one_file_is_refused_by_name() {
 }
 
 #[test]
-fn every_rule_of_the_header_is_checked() {
+fn rejects_invalid_header_fields() {
     let disk = Sample::new(MIB);
     let valid = fs::read(disk.convert("vmdk", &[])).unwrap();
     let changed = |at, bytes: &[u8]| refusal_of_changed("vmdk", &valid, at, bytes).unwrap();

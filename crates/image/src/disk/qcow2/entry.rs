@@ -13,7 +13,7 @@ const SECTOR_BYTES: u64 = 512;
 /// QEMU's bound on clusters with subclusters: a subcluster is at least a sector.
 const MIN_EXTENDED_CLUSTER_BITS: u32 = 14;
 
-/// How clusters are kept, which follows from the header.
+/// The cluster layout, derived from the header.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Geometry {
     cluster_bits: u32,
@@ -46,7 +46,7 @@ impl Geometry {
         self.cluster_bytes() * (self.cluster_bytes() / self.l2_entry_bytes())
     }
 
-    /// The L2 table's offset in an L1 entry; nothing when the table was never allocated.
+    /// The L2 table's offset in an L1 entry; `None` when the table was never allocated.
     pub(super) fn l2_table(self, l1_entry: u64) -> Result<Option<u64>, DiskFault> {
         let offset_bytes = l1_entry & OFFSET_MASK;
         if !offset_bytes.is_multiple_of(self.cluster_bytes()) {
@@ -55,8 +55,8 @@ impl Geometry {
         Ok((offset_bytes != 0).then_some(offset_bytes))
     }
 
-    /// Where the guest's byte at `guest_offset` comes from, and how many bytes from there on (at
-    /// most `wanted`) come from the same origin. `l2` is the table that covers the offset.
+    /// Returns the extent that starts at `guest_offset`, at most `wanted` bytes long. `l2` is the
+    /// table that covers the offset.
     pub(super) fn locate(
         self,
         l2: &[u8],

@@ -1,4 +1,4 @@
-//! The header: everything that decides whether the image can be read at all.
+//! Parses and validates the qcow2 header.
 
 use super::entry::Geometry;
 use crate::ReadAt;
@@ -7,11 +7,11 @@ use crate::disk::layout::read;
 use crate::disk::unpack::Codec;
 use crate::disk::{DiskFault, check_within};
 
-/// Length of a version 2 header; the least a qcow2 file has.
+/// The length of a version 2 header, and thus the minimum file size.
 const V2_BYTES: usize = 72;
 /// Length of the version 3 header up to `compression_type`, which is optional.
 const V3_BYTES: usize = 104;
-/// What is read of the header: everything this reader knows.
+/// Covers all header fields that this reader supports.
 const READ_BYTES: usize = V3_BYTES + 1;
 /// QEMU's bounds (`MIN_CLUSTER_BITS`, `MAX_CLUSTER_BITS`): 512 bytes to 2 MiB.
 const CLUSTER_BITS: std::ops::RangeInclusive<u32> = 9..=21;
@@ -27,7 +27,7 @@ const INCOMPATIBLE_COMPRESSION: u64 = 1 << 3;
 const INCOMPATIBLE_EXTENDED_L2: u64 = 1 << 4;
 const INCOMPATIBLE_KNOWN: u64 = INCOMPATIBLE_COMPRESSION | INCOMPATIBLE_EXTENDED_L2;
 
-/// What a readable image's header says.
+/// A validated header.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Header {
     pub(super) virtual_bytes: u64,
@@ -113,7 +113,7 @@ fn features(bytes: &[u8; READ_BYTES]) -> Result<Features, DiskFault> {
     })
 }
 
-/// Refuses what makes the guest's bytes depend on anything but this file, by name.
+/// Rejects an image with an external dependency, naming the dependency.
 fn refuse_dependencies(
     source: &dyn ReadAt,
     bytes: &[u8; READ_BYTES],

@@ -21,7 +21,7 @@ const REGION_IS_REQUIRED: u32 = 1;
 const BLOCK_TABLE: Uuid = Uuid::from_u128(0x2dc27766_f623_4200_9d64_115e9bfd4a08);
 const METADATA: Uuid = Uuid::from_u128(0x8b7ca206_4790_4b9a_b8fe_575f050f886e);
 
-/// A stretch of the file.
+/// A byte range of the file.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Region {
     pub(super) offset_bytes: u64,
@@ -35,7 +35,7 @@ pub(super) struct Regions {
     pub(super) block_table: Region,
 }
 
-/// Reads where everything is, unless something is in the log still.
+/// Reads the region table. Fails if the log needs replaying.
 pub(super) fn regions(source: &dyn ReadAt) -> Result<Regions, DiskFault> {
     let mark: [u8; 8] = read_array(source, "file mark", 0)?;
     if mark != FILE_MARK {
@@ -73,8 +73,8 @@ fn check_header(source: &dyn ReadAt) -> Result<(), DiskFault> {
     if log_guid.iter().any(|&byte| byte != 0) { Err(DiskFault::Dirty) } else { Ok(()) }
 }
 
-/// Whether a structure has its mark and its CRC-32C, which is computed as if its own place (bytes
-/// 4 to 7) held zeros. That place is left so.
+/// Checks a structure's signature and CRC-32C. Zeroes the checksum field (bytes 4 to 7) for the
+/// computation and does not restore it.
 fn is_valid(structure: &mut [u8], mark: &[u8]) -> bool {
     let stored = le32(structure, 4);
     structure[4..8].fill(0);

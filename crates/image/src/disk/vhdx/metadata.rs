@@ -1,4 +1,4 @@
-//! The metadata region: what the disk is like.
+//! The metadata region, which holds the disk's geometry.
 
 use uuid::Uuid;
 
@@ -27,7 +27,6 @@ const DESCRIPTIVE: [Uuid; 2] = [
 ];
 const PARENT_LOCATOR: Uuid = Uuid::from_u128(0xa8d35f2d_b30b_454d_abf7_d3d84834ab0c);
 
-/// What is needed to read the disk.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Metadata {
     pub(super) raw_bytes: u64,
@@ -81,7 +80,7 @@ impl Metadata {
         .checked()
     }
 
-    /// Refuses what no image has, which an item that is missing is too.
+    /// Rejects invalid values, which includes those of missing items.
     fn checked(self) -> Result<Self, DiskFault> {
         let Self { raw_bytes, block_bytes, sector_bytes } = self;
         if !matches!(sector_bytes, 512 | 4096) {

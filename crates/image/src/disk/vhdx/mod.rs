@@ -1,8 +1,8 @@
 //! Microsoft's VHDX ("Virtual Hard Disk v2 (VHDX) File Format", MS-VHDX), fixed and dynamic.
 //!
-//! Two headers, of which the newer valid one counts, say whether a log has to be replayed; two
-//! copies of a region table say where the block table and the metadata are. An image with a log is
-//! refused: replaying it is a repair, and repairs are the owner's.
+//! The newer valid one of two headers indicates whether a log must be replayed. Two copies of a
+//! region table locate the block table and the metadata. An image with a log is rejected: replaying
+//! it is a repair, which is left to the image's owner.
 
 mod header;
 mod metadata;
@@ -13,12 +13,12 @@ use super::pages::Table;
 use super::{DiskFault, Extent, Layout, check_within};
 use crate::ReadAt;
 
-/// A sector bitmap block covers so many sectors, and its entry follows those of the blocks that it
-/// covers (MS-VHDX 2.5).
+/// A sector bitmap block covers this many sectors, and its entry follows those of the blocks that
+/// it covers (MS-VHDX 2.5).
 const SECTORS_OF_BITMAP: u64 = 1 << 23;
 
 const ENTRY_BYTES: u64 = 8;
-/// An entry's place in the file, in bytes: it counts MiB.
+/// Masks an entry's file offset, which is MiB-aligned.
 const ENTRY_OFFSET: u64 = !0xf_ffff;
 const ENTRY_STATE: u64 = 7;
 /// States of a payload block (MS-VHDX 2.5.1.1). Those without a block read as zeros, as QEMU and

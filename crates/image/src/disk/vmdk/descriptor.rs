@@ -1,4 +1,4 @@
-//! The descriptor: lines of text that say what kind of image it is and whether it has a parent.
+//! The text descriptor, which gives the image's type and parent.
 
 use crate::disk::DiskFault;
 
@@ -8,7 +8,7 @@ const WITHOUT_PARENT: &str = "ffffffff";
 /// Names in messages are no longer than this.
 const NAME_CHARACTERS: usize = 200;
 
-/// An image of a kind that is more than one file.
+/// The error for a multi-file image type.
 pub(super) fn unreadable_kind(kind: &str) -> DiskFault {
     DiskFault::Kind { kind: kind.chars().take(NAME_CHARACTERS).collect(), readable: READABLE }
 }

@@ -1,4 +1,4 @@
-//! The header, and the footer that stands for it at the end.
+//! The header, and the footer that can supersede it.
 
 use super::SECTOR_BYTES;
 use super::descriptor::{check_descriptor, unreadable_kind};
@@ -19,21 +19,20 @@ const FLAG_MARKERS: u32 = 1 << 17;
 const FLAGS_KNOWN: u32 =
     FLAG_NEWLINES | FLAG_REDUNDANT_DIRECTORY | FLAG_ZERO_GRAINS | FLAG_COMPRESSED | FLAG_MARKERS;
 
-/// What a transfer in text mode would have changed.
+/// Detects corruption by a text-mode transfer.
 const NEWLINES: &[u8] = b"\n \r\n";
 const COMPRESSION_DEFLATE: u16 = 1;
-/// Where the directory is when the footer knows.
+/// A directory offset that defers to the footer.
 const AT_END: u64 = u64::MAX;
 /// From the footer's start to the file's end: the footer and an end-of-stream marker.
 const FOOTER_FROM_END: u64 = 2 * SECTOR_BYTES;
-/// Every table has so many entries.
 pub(super) const TABLE_ENTRIES: u64 = 512;
 /// VMware makes grains of 64 KiB; others are legal.
 const GRAIN_SECTORS: std::ops::RangeInclusive<u64> = 1..=32 << 10;
 /// The descriptor of a monolithic image is a few hundred bytes in 20 sectors.
 const MAX_DESCRIPTOR_SECTORS: u64 = 2048;
 
-/// What a readable image's header says.
+/// A validated header.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Header {
     pub(super) raw_bytes: u64,

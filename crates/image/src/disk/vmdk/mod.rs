@@ -2,8 +2,8 @@
 //! streamOptimized.
 //!
 //! A header, a descriptor (text), a directory of tables of grains, and the grains. A
-//! streamOptimized image compresses its grains, each behind a marker, and may have its directory
-//! behind them, in which case a footer, a second header, says where.
+//! streamOptimized image compresses its grains, each preceded by a marker. Its directory may follow
+//! them; a footer (a second header) then locates it.
 
 mod descriptor;
 mod header;
@@ -18,9 +18,9 @@ use crate::ReadAt;
 
 const SECTOR_BYTES: u64 = 512;
 
-/// Entries of a directory and of a table.
+/// An unallocated directory or table entry.
 const WITHOUT_GRAIN: u32 = 0;
-/// In a table, if the header says that it has this meaning.
+/// The table entry of a zero grain, if the header enables the feature.
 const ZERO_GRAIN: u32 = 1;
 
 /// A compressed grain's marker: the guest's sector (8 bytes) and the length of what follows (4).
@@ -97,7 +97,7 @@ impl Vmdk {
             return Err(DiskFault::malformed("sector of a grain marker", guest_sector));
         }
         let stored_bytes = u64::from(le32(&marker, 8));
-        // Deflate never needs as much for anything.
+        // This exceeds deflate's worst-case expansion.
         if stored_bytes > self.header.grain_bytes * 2 + SECTOR_BYTES {
             return Err(DiskFault::malformed("length in a grain marker", stored_bytes));
         }

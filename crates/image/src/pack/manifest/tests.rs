@@ -1,4 +1,4 @@
-//! The manifest against hostile bytes and against its own encoding.
+//! Tests of manifest validation and round trips.
 
 use std::sync::LazyLock;
 
@@ -15,7 +15,7 @@ fn entry(raw: &[u8], frame_bytes: u32) -> Entry {
     }
 }
 
-/// 200 chunks, the last one of 10 bytes; zero where `zero` says so.
+/// 200 chunks, the last one of 10 bytes; zero where `zero` returns true.
 fn manifest(zero: impl Fn(u64) -> bool) -> Manifest {
     let full = vec![1; CHUNK_BYTES];
     let entries: Vec<_> = (0..200)
@@ -29,7 +29,7 @@ fn manifest(zero: impl Fn(u64) -> bool) -> Manifest {
 }
 
 #[test]
-fn look_ups_agree_with_the_walk_over_all_chunks() {
+fn lookups_match_iteration() {
     let manifest = manifest(|number| number % 3 == 0);
     let mut expected_offset = 0;
     for chunk in manifest.chunks() {
@@ -48,7 +48,7 @@ fn look_ups_agree_with_the_walk_over_all_chunks() {
 }
 
 #[test]
-fn any_changed_byte_is_another_image_and_refused_under_the_old_id() {
+fn rejects_any_changed_byte_under_old_id() {
     let manifest = manifest(|_| false);
     let digest = manifest.digest();
     assert_eq!(Manifest::parse(manifest.encoded().to_vec(), Some(&digest)), Ok(manifest.clone()));
@@ -63,7 +63,7 @@ fn any_changed_byte_is_another_image_and_refused_under_the_old_id() {
 
 /// Each rule on its own: a valid manifest with one field changed.
 #[test]
-fn every_rule_is_checked() {
+fn rejects_each_invalid_field() {
     let valid = manifest(|number| number == 5);
     let change = |at: usize, bytes: &[u8]| {
         let mut encoded = valid.encoded().to_vec();
@@ -93,7 +93,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_manifest_never_panics(at in 0_usize..9632, byte: u8, cut in 0_usize..9632) {
+    fn parsing_corrupt_manifest_never_panics(at in 0_usize..9632, byte: u8, cut in 0_usize..9632) {
         static VALID: LazyLock<Manifest> = LazyLock::new(|| manifest(|number| number % 2 == 0));
         let mut encoded = VALID.encoded().to_vec();
         encoded[at] = byte;

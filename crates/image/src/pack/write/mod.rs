@@ -1,13 +1,13 @@
-//! Makes a pack from a raw image in one pass, on all cores.
+//! Writes a pack from a raw image in one parallel pass.
 //!
-//! Workers read (and so decode), find zeros, hash and compress chunks; the calling thread puts the frames in order and writes
-//! them; one more thread computes the raw image's digest, which has to see all bytes in order. Where bytes can be copied from
-//! the source it does not wait for the workers: an empty end, which many images have, takes them no time, but the digest as
-//! much as any other part.
+//! Workers read, decode, detect zeros, hash and compress chunks. The calling thread writes the
+//! frames in order, and another thread computes the sequential digest of the raw image. That thread
+//! runs ahead of the workers where it can copy from the source, because the empty tail of many
+//! images is free for the workers but not for the digest.
 //!
-//! A fixed number of slots, each a chunk's raw bytes and its frame, goes round between them: that bounds the memory, and since
-//! a worker takes a slot and the next chunk in one step, the chunk that is waited for always has a slot and no order of events
-//! can block.
+//! A fixed pool of slots, each holding a chunk and its frame, bounds memory. A worker claims a slot
+//! and the next chunk atomically, so the awaited chunk always has a slot and the pipeline cannot
+//! deadlock.
 
 mod raw_digest;
 mod worker;
@@ -29,11 +29,10 @@ use super::source::RawSource;
 use super::{CHUNK_BYTES, MAX_RAW_BYTES, ZEROS};
 use crate::digest::{Algorithm, Digest};
 
-/// Slots beyond two for each worker (one being filled, one waiting for its turn to be written):
-/// what the digest thread may lag behind.
+/// Slots by which the digest thread may lag, in addition to two per worker (one being filled, one
+/// queued for writing).
 const SLOTS_TO_HASH: usize = 4;
 
-/// How to make a pack.
 #[derive(Clone, Copy, Debug)]
 pub struct PackOptions {
     /// zstd's level; negative ones are the fast ones.
@@ -44,7 +43,7 @@ pub struct PackOptions {
     pub workers: NonZeroUsize,
 }
 
-/// What [`write_pack`] made.
+/// The result of [`write_pack`].
 #[derive(Debug)]
 pub struct Packed {
     /// The manifest of the pack.
@@ -53,7 +52,7 @@ pub struct Packed {
     pub raw_digest: Digest,
 }
 
-/// Why no pack was made. What was written until then is of no use.
+/// An error from [`write_pack`]. The partial output must be discarded.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum WritePackError<E: std::error::Error + 'static> {
@@ -71,10 +70,10 @@ pub enum WritePackError<E: std::error::Error + 'static> {
     WorkerDied { index: ChunkIndex },
 }
 
-/// Reads all of `source`, writes its pack to `pack` and answers its manifest. `progress` hears
-/// after each chunk or run of zero chunks how many raw bytes are done.
+/// Writes the pack of `source` and returns its manifest. `progress` receives the total raw bytes
+/// done after each chunk or run of zero chunks.
 ///
-/// `pack` is written strictly in order. Making it durable is the caller's.
+/// `pack` is written sequentially. The caller must sync it.
 pub fn write_pack<S: RawSource>(
     source: &S,
     pack: &mut impl Write,

@@ -8,18 +8,18 @@ use crate::pack::manifest::ChunkIndex;
 use crate::pack::source::{RawBytes, RawSource};
 use crate::pack::{CHUNK_BYTES, ZEROS};
 
-/// A chunk for the digest thread, and the slot to free behind it.
+/// A chunk for the digest thread, and the slot to free afterwards.
 pub(super) struct ToHash {
     pub(super) index: ChunkIndex,
     pub(super) slot: Slot,
     pub(super) encoded: Encoded,
 }
 
-/// The digest of the raw image, as far as it goes.
+/// The running digest of the raw image.
 pub(super) struct RawDigest {
     hasher: Hasher,
     done_bytes: u64,
-    /// Where the source did not give the next chunk: asked again, it may take as long to say so.
+    /// The offset at which `copy` declined. It is not retried there, since declining can be slow.
     refused_at: Option<u64>,
 }
 
@@ -28,7 +28,7 @@ impl RawDigest {
         Self { hasher: Hasher::new(algorithm), done_bytes: 0, refused_at: None }
     }
 
-    /// Hashes what comes, and what can be had from the source before it comes. Ends when nothing comes any more.
+    /// Hashes chunks until `to_hash` closes, reading ahead from the source where possible.
     pub(super) fn compute<S: RawSource>(
         mut self,
         source: &S,
@@ -54,7 +54,7 @@ impl RawDigest {
                 }
                 Encoded::Data { .. } | Encoded::Nothing => {}
             }
-            // Nobody wants it after the last chunk.
+            // No slot is needed after the last chunk.
             let _ = free.send(slot);
         }
         self.hasher.finish()

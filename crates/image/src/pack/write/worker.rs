@@ -1,4 +1,4 @@
-//! Chunks, from the source to their frames.
+//! Workers that read and encode chunks.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender};
@@ -39,8 +39,7 @@ impl Slot {
 
 /// Gives each chunk to one worker, in order, with a slot for it.
 pub(super) struct Claims {
-    /// Nothing while the image's length is unknown: then chunks are handed out until the writer
-    /// has met the end.
+    /// `None` if the length is unknown. Chunks are then handed out until the writer sees the end.
     pub(super) chunk_count: Option<u64>,
     pub(super) next: Mutex<(Receiver<Slot>, u64)>,
     pub(super) stopped: AtomicBool,
@@ -64,7 +63,7 @@ impl Claims {
     }
 }
 
-/// What became of a chunk.
+/// The result of encoding a chunk.
 pub(super) enum Encoded {
     /// Full chunks of zeros, from this one on.
     Zero { chunks: u64 },
@@ -82,12 +81,11 @@ pub(super) enum Failure<E> {
 pub(super) struct Finished<E> {
     pub(super) index: ChunkIndex,
     pub(super) slot: Slot,
-    /// Nothing when the worker panicked.
+    /// `None` when the worker panicked.
     pub(super) outcome: Option<Result<Encoded, Failure<E>>>,
 }
 
-/// A chunk in a worker's hands. Reports when it is let go, in a panic too: the writer waits for
-/// this chunk and would wait for ever.
+/// A claimed chunk. Reports on drop, even during a panic, so that the writer never hangs.
 struct Claim<'a, E> {
     finished: &'a SyncSender<Finished<E>>,
     index: ChunkIndex,
@@ -104,7 +102,7 @@ impl<E> Drop for Claim<'_, E> {
     }
 }
 
-/// Works on one chunk after the other, until there is none left or the writer has given up.
+/// Encodes chunks until none is left or the writer stops.
 pub(super) fn work<S: RawSource>(
     source: &S,
     claims: &Claims,
