@@ -1,4 +1,4 @@
-//! What an agent is told at its start.
+//! The agent's command-line and environment settings.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,8 @@ use clap::Parser;
 #[non_exhaustive]
 #[command(about = None, long_about = None)]
 pub struct HostConfig {
-    /// Listens for LLDP, and has an inspection wait until this long after the agent's start for the switches. Default: not at all.
+    /// Listens for LLDP. An inspection waits for the switches until this long after the agent's
+    /// start. Default: disabled.
     #[arg(
         long,
         env = "BESSEMER_AGENT_LLDP_WAIT_SECONDS",
@@ -95,7 +96,7 @@ fn fingerprint(text: &str) -> Result<Fingerprint, String> {
 }
 
 impl Config {
-    /// How the agent speaks with the cluster.
+    /// The transport for connections to the cluster.
     pub(crate) fn transport(&self) -> Result<Transport, InvalidTls> {
         tls::Config { ca_file: self.ca_file.clone(), ..tls::Config::default() }
             .client(self.ca_sha256)

@@ -1,5 +1,4 @@
-//! What an agent keeps across its own restart: the token that proves who it is, and the highest
-//! epoch that it has obeyed.
+//! State that survives an agent restart: its authentication token and the highest accepted epoch.
 
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -10,15 +9,12 @@ use serde::{Deserialize, Serialize};
 
 const FILE_NAME: &str = "agent.json";
 
-/// State that cannot be kept.
+/// The state file cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action} agent state {path}")]
 pub struct StateError {
-    /// What was attempted.
     action: &'static str,
-    /// The file.
     path: PathBuf,
-    /// What the system says.
     #[source]
     source: io::Error,
 }
@@ -40,9 +36,9 @@ struct Kept {
 }
 
 impl Identity {
-    /// The one kept in `state_dir`, or a new one, kept before anybody hears of it: a lookup whose
-    /// answer is lost can then be repeated with the same token.
-    pub(crate) fn load_or_draw(state_dir: &Path) -> Result<Self, StateError> {
+    /// Loads the identity from `state_dir`, or generates one. It is stored before first use, so
+    /// that a lookup whose response was lost can be retried with the same token.
+    pub(crate) fn load_or_generate(state_dir: &Path) -> Result<Self, StateError> {
         let path = state_dir.join(FILE_NAME);
         let fault = |action, source| StateError { action, path: path.clone(), source };
         match std::fs::read(&path) {
@@ -73,7 +69,7 @@ impl Identity {
         self.kept.epoch
     }
 
-    /// Keeps a higher epoch.
+    /// Stores `epoch` if it is higher than the current one.
     pub(crate) fn raise_epoch(&mut self, epoch: u64) -> Result<(), StateError> {
         if epoch <= self.kept.epoch {
             return Ok(());
@@ -82,7 +78,7 @@ impl Identity {
         self.keep()
     }
 
-    /// Replaces the file in one step, so that a reader finds the old or the new one.
+    /// Replaces the file atomically.
     fn keep(&self) -> Result<(), StateError> {
         let replace = || -> io::Result<()> {
             let new_path = self.path.with_extension("new");
@@ -107,23 +103,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_outlives_its_process() {
+    fn identity_survives_restart() {
         let directory = tempfile::tempdir().unwrap();
         let state_dir = directory.path().join("state");
-        let mut first = Identity::load_or_draw(&state_dir).unwrap();
+        let mut first = Identity::load_or_generate(&state_dir).unwrap();
         assert_eq!((first.token().len(), first.epoch()), (64, 0));
         first.raise_epoch(7).unwrap();
         first.raise_epoch(5).unwrap();
 
-        let second = Identity::load_or_draw(&state_dir).unwrap();
+        let second = Identity::load_or_generate(&state_dir).unwrap();
         assert_eq!((second.token(), second.epoch()), (first.token(), 7));
     }
 
     #[test]
-    fn a_damaged_file_is_named() {
+    fn load_error_names_corrupt_file() {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join(FILE_NAME), "{").unwrap();
-        let error = Identity::load_or_draw(directory.path()).unwrap_err();
+        let error = Identity::load_or_generate(directory.path()).unwrap_err();
         assert!(error.to_string().starts_with("cannot parse agent state /"), "{error}");
     }
 }

@@ -1,5 +1,5 @@
-//! The agent: runs on the machine, finds its conductor, and does what only somebody on the machine
-//! can do: erase disks, write images, put a config drive beside them.
+//! The agent: runs on the machine, finds its conductor, and performs in-band tasks: erasing disks,
+//! and writing images and config drives.
 //!
 //! It listens on a port only while it relays an image. Tasks outlive the sessions that asked for
 //! them.
@@ -47,13 +47,13 @@ pub use identity::StateError;
 /// An agent that cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// Its directory.
+    /// The state directory is unusable.
     #[error(transparent)]
     State(#[from] StateError),
-    /// Whom it is to believe.
+    /// The TLS settings are invalid.
     #[error(transparent)]
     Tls(#[from] InvalidTls),
-    /// Where it is to look up its node.
+    /// An API URL is invalid.
     #[error("--api-url {0}")]
     Url(#[from] InvalidUrl),
 }
@@ -82,7 +82,7 @@ pub async fn run_on_host(
     for url in &config.api_urls {
         transport.endpoint(url)?;
     }
-    let identity = identity::Identity::load_or_draw(&config.state_dir)?;
+    let identity = identity::Identity::load_or_generate(&config.state_dir)?;
     let plugins = plugin::Plugins::ask(&config.steps_dir).await;
     let machine = Arc::new(
         machine::Machine::new(&config)

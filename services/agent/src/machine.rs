@@ -1,4 +1,4 @@
-//! The machine that the agent runs on: what it was told about it, and what the kernel knows.
+//! The agent's machine, as described by the configuration and the kernel.
 
 use std::collections::HashMap;
 use std::fs::OpenOptions;
@@ -33,14 +33,13 @@ const EFI_VARIABLES: &str = "/sys/firmware/efi/efivars";
 /// The file in the state directory to which the ramdisk copies the token of its virtual media.
 const BOOT_TOKEN_FILE: &str = "boot-token";
 
-/// A disk and where it is opened.
+/// A disk and its device path.
 #[derive(Debug, Clone)]
 pub(crate) struct FoundDisk {
     pub(crate) path: PathBuf,
     pub(crate) disk: Disk,
 }
 
-/// The machine.
 #[derive(Debug, Clone)]
 pub(crate) struct Machine {
     given_mac_addresses: Vec<String>,
@@ -96,17 +95,15 @@ impl Machine {
         Self { neighbours, ..self }
     }
 
-    /// The same machine, in a cluster that is spoken to by `transport`.
     pub(crate) fn with_transport(self, transport: Transport) -> Self {
         Self { transport, ..self }
     }
 
-    /// The same machine, with these plug-ins.
     pub(crate) fn with_plugins(self, plugins: Plugins) -> Self {
         Self { plugins: Arc::new(plugins), ..self }
     }
 
-    /// The same machine, as a task with this policy sees it.
+    /// A copy that applies a task's disk policy.
     pub(crate) fn with_disk_policy(&self, disk_policy: DiskPolicy) -> Self {
         Self { disk_policy, ..self.clone() }
     }
@@ -116,16 +113,16 @@ impl Machine {
         !self.given_disks.is_empty()
     }
 
-    /// What is kept until the machine is switched off.
+    /// The directory for state that lasts until power-off.
     pub(crate) fn state_dir(&self) -> &Path {
         &self.state_dir
     }
 
-    /// Keeps a secret in a file that only the superuser reads.
+    /// Writes a secret to a file that only root can read.
     pub(crate) fn keep_secret(&self, name: &str, content: &str) -> Result<PathBuf, TaskError> {
         let path = self.state_dir.join(name);
         let keep = || -> io::Result<()> {
-            // One of an earlier attempt may be there, with whatever rights.
+            // An earlier attempt may have left the file with other permissions.
             match std::fs::remove_file(&path) {
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
                 _ => {}
@@ -140,12 +137,11 @@ impl Machine {
         Ok(path)
     }
 
-    /// What lets a person log in.
+    /// The program that enables the rescue login.
     pub(crate) fn rescue_program(&self) -> &Path {
         &self.rescue_program
     }
 
-    /// What runs containers.
     pub(crate) fn podman(&self) -> &Path {
         &self.podman
     }
@@ -154,7 +150,6 @@ impl Machine {
         &self.plugins
     }
 
-    /// How the cluster is spoken to.
     pub(crate) const fn transport(&self) -> &Transport {
         &self.transport
     }
@@ -233,7 +228,8 @@ impl Machine {
         Ok(self.plan(Fate::AtRisk)?.disks(Fate::AtRisk))
     }
 
-    /// A request for the disk that the hints mean, with what the cluster knows from earlier boots.
+    /// A request for the disk that matches the hints, with what the cluster knows from earlier
+    /// boots.
     pub(crate) fn root_request(&self, hints: &HashMap<String, String>) -> RootRequest {
         let mut request = root_request_from_proto(&self.disk_policy);
         request.hints = hints.clone().into_iter().collect();
@@ -241,7 +237,7 @@ impl Machine {
         request
     }
 
-    /// The disk that the hints mean, among those that the task may write to.
+    /// The disk that matches the hints, among those that the task may write to.
     pub(crate) fn root_device(
         &self,
         hints: &HashMap<String, String>,
@@ -309,7 +305,6 @@ impl Machine {
         self.given_disks.is_empty().then(|| Variables::open(Path::new(EFI_VARIABLES))).flatten()
     }
 
-    /// All that a conductor wants to know.
     pub(crate) fn inventory(&self) -> Inventory {
         let disks = self.own_disks().map(|found| found.disk).collect();
         // A simulated machine has the interfaces that it was given, not its host's.

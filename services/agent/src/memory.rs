@@ -1,11 +1,11 @@
 //! How much memory this process holds, as the kernel counts it.
 
-/// Resident now, in bytes; 0 when the kernel does not say.
+/// Resident now, in bytes; 0 if unavailable.
 pub(crate) fn resident_bytes() -> u64 {
     status_field_bytes("VmRSS:")
 }
 
-/// The most that was ever resident, in bytes; 0 when the kernel does not say.
+/// The peak resident size in bytes; 0 if unavailable.
 pub(crate) fn peak_resident_bytes() -> u64 {
     status_field_bytes("VmHWM:")
 }
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_found_by_their_whole_name() {
+    fn matches_whole_field_name() {
         let text = "Name:\tVmRSS: 1 kB\nVmRSS:\t    5120 kB\nThreads:\t4\n";
         assert_eq!(kibibytes(text, "VmRSS:"), Some(5120));
         assert_eq!(kibibytes(text, "VmHWM:"), None);

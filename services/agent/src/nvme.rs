@@ -1,5 +1,5 @@
-//! NVMe drives erase themselves, beyond what can be written to: spare blocks, too (NVM Express Base
-//! Specification, Sanitize and Format NVM).
+//! NVMe secure erase, which also covers spare blocks (NVM Express Base Specification, Sanitize and
+//! Format NVM).
 #![expect(unsafe_code, reason = "the kernel's pass-through for admin commands has no safe wrapper")]
 
 use std::ffi::c_void;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use rustix::ioctl::{Ioctl, IoctlOutput, Opcode, ioctl, opcode};
 
-/// What Identify answers with, in bytes.
+/// The size of the Identify data.
 const IDENTITY_BYTES: usize = 4096;
 
 const IDENTIFY: u8 = 0x06;
@@ -18,7 +18,7 @@ const ATTACHMENT: u8 = 0x15;
 const FORMAT: u8 = 0x80;
 const SANITIZE: u8 = 0x84;
 
-/// Of a controller: CMIC, whose bit 1 says that there may be other controllers; SANICAP.
+/// Controller fields: CMIC (bit 1: there may be other controllers) and SANICAP.
 const SHARING_AT: usize = 76;
 const SANITIZE_CAPABILITIES_AT: usize = 328;
 
@@ -43,15 +43,15 @@ const CONTROLLER_ID_AT: usize = 78;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Of a controller: OACS, bit 1 of which says that it can format; FNA, bit 2 of which says that it can by forgetting its key.
+/// Controller fields: OACS (bit 1: supports Format NVM) and FNA (bit 2: supports crypto erase).
 const OPTIONAL_COMMANDS_AT: usize = 256;
 const FORMAT_ATTRIBUTES_AT: usize = 524;
 
-/// Of a namespace: FLBAS, its format; DPS, how its data are protected.
+/// Namespace fields: FLBAS (LBA format) and DPS (data protection).
 const FORMAT_AT: usize = 26;
 const PROTECTION_AT: usize = 29;
 
-/// Longest that a drive may take: large ones that erase every block need minutes.
+/// The command timeout. A block erase of a large drive takes minutes.
 const LIMIT_MILLISECONDS: u32 = 4 * 60 * 60 * 1000;
 
 /// `struct nvme_admin_cmd` of `linux/nvme_ioctl.h`.
@@ -83,13 +83,12 @@ const NAMESPACE: Opcode = opcode::none(b'N', 0x40);
 /// `NVME_IOCTL_ADMIN_CMD`.
 const ADMIN: Opcode = opcode::read_write::<Command>(b'N', 0x41);
 
-/// A request to the kernel, with its argument if it takes one. Its output is what the drive or the kernel answers: for an
-/// admin command 0 when all went well.
-struct Asked<'a>(Opcode, Option<&'a mut Command>);
+/// An ioctl and its optional argument. An admin command returns 0 on success.
+struct NvmeIoctl<'a>(Opcode, Option<&'a mut Command>);
 
 // SAFETY: of the two requests, `NAMESPACE` takes no argument, and `ADMIN` a pointer to a `Command`, which is changed and not
 // kept.
-unsafe impl Ioctl for Asked<'_> {
+unsafe impl Ioctl for NvmeIoctl<'_> {
     type Output = IoctlOutput;
 
     const IS_MUTATING: bool = true;
@@ -114,16 +113,16 @@ unsafe impl Ioctl for Asked<'_> {
 
 /// A drive's admin queue.
 pub(crate) trait Admin {
-    /// The namespace that the device is.
+    /// The device's namespace id.
     fn namespace(&self) -> io::Result<u32>;
-    /// Sends a command. `data` is the buffer for what it returns, and may be empty.
+    /// Sends a command. `data` is the response buffer, and may be empty.
     fn send(&self, opcode: u8, namespace: u32, cdw10: u32, data: &mut [u8]) -> io::Result<()>;
 }
 
 impl Admin for File {
     fn namespace(&self) -> io::Result<u32> {
-        // SAFETY: as said at the implementation.
-        u32::try_from(unsafe { ioctl(self, Asked(NAMESPACE, None)) }?).map_err(io::Error::other)
+        // SAFETY: `NAMESPACE` takes no argument.
+        u32::try_from(unsafe { ioctl(self, NvmeIoctl(NAMESPACE, None)) }?).map_err(io::Error::other)
     }
 
     fn send(&self, opcode: u8, namespace: u32, cdw10: u32, data: &mut [u8]) -> io::Result<()> {
@@ -140,7 +139,7 @@ impl Admin for File {
             ..Command::default()
         };
         // SAFETY: the command's address, where it has one, is that of a buffer of its length that outlives the call.
-        match unsafe { ioctl(self, Asked(ADMIN, Some(&mut command))) }? {
+        match unsafe { ioctl(self, NvmeIoctl(ADMIN, Some(&mut command))) }? {
             0 => Ok(()),
             status => Err(io::Error::other(format!(
                 "the drive answered command {opcode:#x} with {status:#x}"
@@ -149,7 +148,7 @@ impl Admin for File {
     }
 }
 
-/// Has the drive erase the namespace and no other, and returns the method. An error leaves it as it was, or erased in part.
+/// Erases only this namespace, and returns the method used. After an error it may be partly erased.
 pub(crate) fn erase(device: &impl Admin) -> io::Result<&'static str> {
     let (namespace, controller) = (device.namespace()?, identify(device, 0, 1)?);
     // Sanitize, and on some drives Format, also reach namespaces that this controller does not see.
@@ -274,11 +273,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_format_of_a_namespace_is_kept() {
+    fn format_keeps_namespace_settings() {
         let mut identity = [0; IDENTITY_BYTES];
         assert_eq!(format_of(&identity, 1), 0x200);
         (identity[FORMAT_AT], identity[PROTECTION_AT]) = (0x12, 0x9);
-        // Format 2 with metadata beside the data, protection 1 in the first bytes, by the key.
+        // Format 2 with metadata beside the data, protection 1 in the first bytes, crypto erase.
         assert_eq!(format_of(&identity, 2), 0x2 | 1 << 4 | 1 << 5 | 1 << 8 | 2 << 9);
         // Format 35, of a drive that has more than 16.
         (identity[FORMAT_AT], identity[PROTECTION_AT]) = (0x43, 0);
@@ -286,12 +285,12 @@ mod tests {
     }
 
     #[test]
-    fn the_kernels_structure_has_72_bytes() {
+    fn command_matches_kernel_struct_size() {
         assert_eq!(size_of::<Command>(), 72);
     }
 
     #[test]
-    fn what_is_no_drive_says_so() {
+    fn rejects_non_nvme_device() {
         assert!(erase(&tempfile::tempfile().unwrap()).is_err());
     }
 

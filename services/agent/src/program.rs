@@ -5,13 +5,13 @@ mod bound;
 use std::io::{self, Read};
 use std::process::{ChildStdin, Command, Stdio};
 
-/// Runs a program. What it says is told when it fails.
-pub(crate) fn ran(command: &mut Command) -> io::Result<()> {
-    ran_with(command, |_| Ok(()))
+/// Runs a program. On failure, the error includes its message.
+pub(crate) fn run_checked(command: &mut Command) -> io::Result<()> {
+    run_with_input(command, |_| Ok(()))
 }
 
-/// Runs a program with what `feed` writes to it.
-pub(crate) fn ran_with(
+/// Runs a program whose standard input is written by `feed`.
+pub(crate) fn run_with_input(
     command: &mut Command,
     feed: impl FnOnce(&mut ChildStdin) -> io::Result<()>,
 ) -> io::Result<()> {
@@ -23,7 +23,7 @@ pub(crate) fn ran_with(
         .stderr(Stdio::piped())
         .spawn()
         .map_err(named)?;
-    // One that ends early says why; its words come first.
+    // If the program exits early, prefer its message to the write error.
     let fed = child.stdin.take().map_or(Ok(()), |mut stdin| feed(&mut stdin));
     let output = child.wait_with_output().map_err(named)?;
     if output.status.success() {
@@ -33,7 +33,7 @@ pub(crate) fn ran_with(
     Err(io::Error::other(format!("{program} ended with {}: {}", output.status, said.trim())))
 }
 
-/// Runs a program and answers what it prints, which must not be more than `limit_bytes`.
+/// Runs a program and returns its output. Fails if that exceeds `limit_bytes`.
 pub(crate) fn output_of(command: &mut Command, limit_bytes: u64) -> io::Result<Vec<u8>> {
     let program = command.get_program().to_string_lossy().into_owned();
     let named = |error: io::Error| io::Error::new(error.kind(), format!("{program}: {error}"));
@@ -46,7 +46,7 @@ pub(crate) fn output_of(command: &mut Command, limit_bytes: u64) -> io::Result<V
     let mut printed = Vec::new();
     let stdout = child.stdout.take();
     let read = stdout.map_or(Ok(0), |out| out.take(limit_bytes + 1).read_to_end(&mut printed));
-    // Its pipe is closed, so one that has more to say ends as well.
+    // The pipe is closed, so a program that keeps writing exits too.
     let status = child.wait().map_err(named)?;
     read.map_err(named)?;
     if printed.len() as u64 > limit_bytes {

@@ -1,7 +1,7 @@
-//! Rescue: a person is let in, as user `rescue` with the password whose hash the conductor has.
+//! Rescue mode: enables login as `rescue`, with the conductor's password hash.
 //!
-//! How that is done is the ramdisk's: the program of `--rescue-program` is run with the file that holds the hash as its
-//! only argument. What it prints is for that person.
+//! The ramdisk implements this in `--rescue-program`, whose only argument is the file with the
+//! hash. Its output is shown to the user.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
@@ -20,10 +20,10 @@ use crate::task::TaskError;
 /// How long the program may take: it adds a user and starts servers.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// How much of what it prints is told.
+/// The limit of the reported output.
 const MESSAGE_BYTES_MAX: u64 = 4096;
 
-/// Lets the person in, and answers what they have to know. Done again, it does the same once more.
+/// Enables the login and returns instructions for the user. Idempotent.
 pub(crate) async fn admit(
     machine: &Machine,
     task: &RescueTask,
@@ -32,10 +32,10 @@ pub(crate) async fn admit(
     let program = machine.rescue_program();
     let failed = |how: String| TaskError::Rescue { program: program.to_owned(), how };
     let hash = machine.keep_secret("rescue-password-hash", &format!("{}\n", task.password_hash))?;
-    // What it starts is to stay: a server, a prompt on a console. That may keep the output open, so it is no pipe. Errors are
-    // the agent's log's.
+    // The program starts long-lived servers and console prompts that may keep stdout open, so use a
+    // file instead of a pipe. Its stderr goes to the agent's log.
     let printed = machine.state_dir().join("rescue-message");
-    // A new file: what an earlier run has started still prints to the old one.
+    // Use a new file: processes of an earlier run still write to the old one.
     std::fs::remove_file(&printed).ok();
     let output = File::create(&printed)
         .map_err(|error| failed(format!("cannot print to {}: {error}", printed.display())))?;

@@ -1,5 +1,4 @@
-//! The EFI system partition of a disk that was divided for an image of one file system: the image's own EFI programs,
-//! from its `/boot/efi`.
+//! Populates the EFI system partition from a partition image's `/boot/efi`.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -14,16 +13,15 @@ use crate::filesystem::fat::{self, Fat};
 use crate::filesystem::{self, FileSystemError};
 use crate::task::TaskError;
 
-/// Where an image has what belongs on the EFI system partition.
+/// The image's directory for the content of the EFI system partition.
 const EFI_DIRECTORY: &str = "/boot/efi";
 
-/// Where firmware looks for a loader that it was told nothing about (UEFI 2.10, 3.5.1.1).
+/// The firmware's fallback path, used without a boot entry (UEFI 2.10, 3.5.1.1).
 const REMOVABLE_DIRECTORIES: [&str; 2] = ["EFI", "EFI/BOOT"];
 
 /// Deepest directory that is followed: real ones have three levels, a damaged file system may have a loop.
 const DEPTH_MAX: usize = 16;
 
-/// How much is copied at once, in bytes.
 const COPY_BYTES: usize = 1 << 20;
 
 /// Refuses an image of one file system from which [`install`] could not copy a loader.
@@ -118,12 +116,12 @@ impl From<io::Error> for CopyError {
     }
 }
 
-/// Copies what an image has in [`EFI_DIRECTORY`].
+/// Copies the image's [`EFI_DIRECTORY`].
 struct EfiCopy<'a> {
     image: Ext4,
     volume: Fat<'a>,
 
-    /// Directories that were made, as FAT compares them.
+    /// The directories created so far, case-folded as in FAT.
     directories: BTreeSet<String>,
 }
 
@@ -163,7 +161,7 @@ impl EfiCopy<'_> {
     }
 }
 
-/// Where the image has a file of the EFI system partition.
+/// Maps a path on the EFI system partition to its path in the image.
 fn within(path: &str) -> PathBuf {
     PathBuf::new(EFI_DIRECTORY).join(path)
 }

@@ -1,10 +1,11 @@
-//! A boot entry as firmware keeps it: `EFI_LOAD_OPTION` (UEFI 2.10, 3.1.3) that leads to a file on a partition (10.3.5). Pure.
+//! Encodes a UEFI boot entry: an `EFI_LOAD_OPTION` (UEFI 2.10, 3.1.3) that points to a file on a
+//! partition (10.3.5).
 
 use bytes::{Buf, BufMut};
 
 use super::esp::{Esp, Signature};
 
-/// The firmware may start it.
+/// `LOAD_OPTION_ACTIVE`.
 const ACTIVE: u32 = 1;
 
 /// Type, subtype and length of the path's parts: a partition by its GUID, a file, the end.
@@ -12,13 +13,13 @@ const PARTITION: [u8; 4] = [4, 1, 42, 0];
 const FILE: [u8; 2] = [4, 4];
 const END: [u8; 4] = [0x7f, 0xff, 4, 0];
 
-/// The partition's table is a GPT, and it is known by its GUID.
+/// Partition format GPT, signature type GUID.
 const GPT_BY_GUID: [u8; 2] = [2, 2];
 
 /// The table is an MBR, and it is known by its signature.
 const MBR_BY_SIGNATURE: [u8; 2] = [1, 1];
 
-/// The entry `label` for the file at `path` on a partition of a disk with such sectors.
+/// Encodes the entry `label` for the file at `path` on `partition`.
 pub(super) fn encode(label: &str, path: &str, partition: &Esp, sector_bytes: u64) -> Vec<u8> {
     let file = utf16(&format!("\\{}", path.replace('/', "\\")));
     let mut route = PARTITION.to_vec();
@@ -44,7 +45,7 @@ fn length(bytes: usize) -> u16 {
     u16::try_from(bytes).expect("a path on a FAT has at most 255 characters")
 }
 
-/// With a zero behind it.
+/// Encodes `text` with a NUL terminator.
 fn utf16(text: &str) -> Vec<u8> {
     text.encode_utf16().chain([0]).flat_map(u16::to_le_bytes).collect()
 }
@@ -82,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_is_what_efibootmgr_makes() {
+    fn encode_matches_efibootmgr() {
         let partition = GptPartition {
             number: 1,
             guid: Uuid::from_u128(0x0ddb_a11c_0ffe_4e55_9a3f_8c0f_fee0_c0de),
@@ -112,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn other_entries_lead_to_no_partition() {
+    fn finds_no_partition_in_other_entries() {
         let network = [&[1, 0, 0, 0, 4, 0, b'n', 0, 0, 0][..], &END].concat();
         assert_eq!(label_of_partition(&network), None);
         assert_eq!(partition_of(&network), None);

@@ -1,17 +1,17 @@
-//! Which of the files on an EFI system partition is the boot loader. Pure, but for the reading of a file that names it.
+//! Selects the boot loader among the files of an EFI system partition.
 
 use std::io;
 
-/// Names of the architectures in those of EFI programs.
+/// The architecture suffixes of EFI program names.
 const ARCHITECTURES: [&str; 3] = ["x64", "aa64", "riscv64"];
 
 /// Loaders that systems install, the preferred one first. Secure boot needs the shim.
 pub(super) const LOADERS: [&str; 3] = ["shim", "grub", "systemd-boot"];
 
-/// What a shim starts, and expects beside itself.
+/// The programs that shim loads from its own directory.
 const BESIDE_SHIM: [&str; 2] = ["grub", "mm"];
 
-/// Where firmware looks for a loader that it was told nothing about.
+/// The firmware's fallback path, used without a boot entry.
 const REMOVABLE: &str = "EFI/BOOT/";
 
 /// The Windows boot manager, and the label under which Windows and firmware expect its entry.
@@ -23,16 +23,16 @@ const FALLBACK_LABEL: &str = "Bessemer deployment";
 /// A loader that a system has installed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Loader {
-    /// Where it is, from the root of the partition.
+    /// Relative to the root of the partition.
     pub(super) path: String,
-    /// What the system calls itself.
+    /// The operating system's name.
     pub(super) label: String,
-    /// Whether there is another one that firmware finds by itself.
+    /// Whether the fallback path also has a loader.
     pub(super) has_substitute: bool,
 }
 
-/// The loader that a system has installed among `paths`: the one that its `BOOT*.CSV` names, as shim's fallback program
-/// reads it, or else one that is known by its name. None when there is only one that firmware finds by itself.
+/// Finds the installed loader among `paths`: the one in `BOOT*.CSV`, as read by shim's fallback
+/// program, or else one with a known name. `None` if only the fallback path has a loader.
 pub(super) fn installed(
     paths: &[String],
     read: impl Fn(&str) -> io::Result<Vec<u8>>,
@@ -76,7 +76,7 @@ pub(super) fn fallback(paths: &[String]) -> Option<Loader> {
     Some(Loader { path: path.clone(), label: FALLBACK_LABEL.to_owned(), has_substitute: true })
 }
 
-/// A path's directory, with the slash behind it, and its name.
+/// Splits a path into its directory, with the trailing slash, and its name.
 fn split(path: &str) -> (&str, &str) {
     path.split_at(path.rfind('/').map_or(0, |slash| slash + 1))
 }
@@ -85,7 +85,7 @@ fn starts_with(path: &str, directory: &str) -> bool {
     path.get(..directory.len()).is_some_and(|start| start.eq_ignore_ascii_case(directory))
 }
 
-/// FAT tells no upper case from lower.
+/// FAT is case-insensitive.
 fn find<'a>(paths: &'a [String], wanted: &str) -> Option<&'a String> {
     paths.iter().find(|path| path.eq_ignore_ascii_case(wanted))
 }
@@ -100,7 +100,7 @@ fn first_entry(list: &[u8]) -> Option<(String, String)> {
     (!file.is_empty() && !label.is_empty()).then(|| (file.to_owned(), label.to_owned()))
 }
 
-/// The preferred loader of one architecture: what it is, and its path.
+/// The name and path of the preferred loader for an architecture.
 fn known<'a>(
     paths: impl Iterator<Item = &'a String> + Clone,
     architecture: &str,
@@ -112,8 +112,8 @@ fn known<'a>(
     })
 }
 
-/// Which copies make the loader among `paths` the one that firmware starts without being told: none to make when there is
-/// one already, no answer when there is no loader at all. Paths are relative, as copied.
+/// The copies that install the loader at the fallback path. Empty if that path has a loader
+/// already; `None` if there is no loader at all. Paths are relative.
 pub(super) fn removable_loader(paths: &[String]) -> Option<Vec<(String, String)>> {
     let removable = |architecture| format!("{REMOVABLE}BOOT{architecture}.EFI");
     if ARCHITECTURES.into_iter().any(|it| find(paths, &removable(it)).is_some()) {
@@ -141,7 +141,7 @@ mod tests {
     type Case = (&'static [&'static str], Option<&'static [(&'static str, &'static str)]>);
 
     #[test]
-    fn the_loader_that_firmware_starts_by_itself() {
+    fn plans_fallback_loader_copies() {
         let cases: [Case; 6] = [
             (&[], None),
             (&["EFI/debian/grub.cfg"], None),
@@ -173,11 +173,11 @@ mod tests {
         "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect()
     }
 
-    /// Path, label, and whether there is another one.
+    /// Path, label, and whether there is a fallback loader.
     type Installed = (&'static str, &'static str, bool);
 
     #[test]
-    fn the_loader_that_a_system_has_installed() {
+    fn finds_installed_loader() {
         let cases: [(&[&str], &str, Option<Installed>); 7] = [
             (&["EFI/BOOT/BOOTX64.EFI"], "", None),
             (&["EFI/BOOT/BOOTX64.EFI", "EFI/BOOT/grubx64.efi"], "", None),
@@ -191,7 +191,7 @@ mod tests {
                 "",
                 Some(("EFI/debian/shimx64.efi", "debian", false)),
             ),
-            // What the list names is not there.
+            // The CSV names a missing file.
             (
                 &["EFI/suse/boot.csv", "EFI/suse/grub.efi", "EFI/suse/grubx64.efi"],
                 "shim.efi,suse",

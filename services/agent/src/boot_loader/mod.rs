@@ -1,5 +1,5 @@
-//! How firmware comes to start what was written to a disk. No code of the image is run: EFI programs are copied, and
-//! the firmware is told of them.
+//! Makes a written disk bootable by copying EFI programs and creating boot entries. No code from
+//! the image is run.
 
 mod copy;
 mod entry;

@@ -1,26 +1,25 @@
-//! What firmware remembers of booting: `Boot####` and `BootOrder` (UEFI 2.10, 3.3), where the kernel shows them (efivarfs): a
-//! file for each variable, four bytes of attributes before its value.
+//! The UEFI variables `Boot####` and `BootOrder` (UEFI 2.10, 3.3). In efivarfs each variable is a
+//! file with four bytes of attributes followed by the value.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Whose variables they are, behind their names.
+/// The vendor GUID suffix, `EFI_GLOBAL_VARIABLE`.
 const GLOBAL: &str = "-8be4df61-93ca-11d2-aa0d-00e098032b8c";
 
-/// Kept without power, and there for whoever boots and for the system.
+/// Non-volatile, with boot service and runtime access.
 const ATTRIBUTES: [u8; 4] = [7, 0, 0, 0];
 
 const ORDER: &str = "BootOrder";
 
-/// The variables of a machine.
 #[derive(Debug, Clone)]
 pub(crate) struct Variables {
     dir: PathBuf,
 }
 
 impl Variables {
-    /// Those in `dir`; none when the machine did not boot by UEFI.
+    /// Returns `None` if the machine did not boot with UEFI.
     pub(crate) fn open(dir: &Path) -> Option<Self> {
         dir.is_dir().then(|| Self { dir: dir.to_owned() })
     }
@@ -107,7 +106,7 @@ impl Variables {
         }
     }
 
-    /// The kernel takes a variable in one piece.
+    /// efivarfs requires a single write per variable.
     fn write(&self, name: &str, value: &[u8]) -> io::Result<()> {
         std::fs::write(self.path(name), [&ATTRIBUTES, value].concat())
     }
@@ -126,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_system_that_is_deployed_again_has_one_entry_which_is_the_first() {
+    fn redeploy_leaves_one_entry_first_in_boot_order() {
         let dir = tempfile::tempdir().unwrap();
         let variables = Variables::open(dir.path()).unwrap();
         let (partition, network) = ([4, 1, 42, 0, 9], [3, 11, 37, 0]);
@@ -139,7 +138,7 @@ mod tests {
         assert_eq!(variables.put_first(&entry(b'b', &partition)).unwrap(), 2);
         assert_eq!(order(), [2, 0, 1, 0, 0, 0]);
 
-        // Somebody else has made a second one.
+        // Another tool has added a duplicate entry.
         variables.write("Boot0009", &entry(b'a', &partition)).unwrap();
         variables.write(ORDER, &[9, 0, 2, 0, 1, 0, 0, 0]).unwrap();
         assert_eq!(variables.put_first(&entry(b'a', &partition)).unwrap(), 1);

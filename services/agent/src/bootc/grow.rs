@@ -10,7 +10,7 @@ use bessemer_image::partition::{Extent, Table};
 use super::scratch::{self, STORAGE};
 use crate::disk::OpenDisk;
 use crate::partition;
-use crate::program::ran;
+use crate::program::run_checked;
 use crate::task::TaskError;
 
 const MIB: u64 = 1 << 20;
@@ -44,20 +44,21 @@ fn file_system(disk: &OpenDisk, extent: Extent) -> io::Result<()> {
         disk.could_read_at(&mut found, extent.offset_bytes + offset_bytes) && found == magic
     };
     let device = scratch::attach(disk, extent.range(), false)?;
-    let mount =
-        |kind: &str| ran(Command::new("mount").args(["-t", kind]).arg(&device).arg(STORAGE));
+    let mount = |kind: &str| {
+        run_checked(Command::new("mount").args(["-t", kind]).arg(&device).arg(STORAGE))
+    };
     if has(0, b"LUKS") {
         Err(io::Error::other("it is encrypted"))
     } else if has(0, b"XFSB") {
         mount("xfs")?;
-        ran(Command::new("xfs_growfs").arg(STORAGE))
+        run_checked(Command::new("xfs_growfs").arg(STORAGE))
     } else if has(0x1_0040, b"_BHRfS_M") {
         mount("btrfs")?;
-        ran(Command::new("btrfs").args(["filesystem", "resize", "max", STORAGE]))
+        run_checked(Command::new("btrfs").args(["filesystem", "resize", "max", STORAGE]))
     } else if has(0x438, &[0x53, 0xef]) {
         // resize2fs demands a check. Its exit status is not 0 after a harmless repair, and resize2fs refuses real damage.
-        ran(Command::new("e2fsck").arg("-fp").arg(&device)).ok();
-        ran(Command::new("resize2fs").arg(&device))
+        run_checked(Command::new("e2fsck").arg("-fp").arg(&device)).ok();
+        run_checked(Command::new("resize2fs").arg(&device))
     } else {
         Err(io::Error::other("its type is unknown"))
     }

@@ -1,7 +1,7 @@
 //! Deploy interface `bootc`: a container that installs itself on the root device, run by podman.
 //!
-//! It runs with all privileges: whoever may choose the image is trusted with the machine, as whoever chooses a disk image
-//! is. A repeated task starts from the beginning.
+//! It runs with all privileges: as with a disk image, the user who chooses it is trusted with the
+//! machine. A repeated task starts from the beginning.
 
 mod arguments;
 mod encryption;

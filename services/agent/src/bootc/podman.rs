@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::machine::Machine;
 use crate::task::{Meter, TaskError};
 
-/// Above what any installation takes: the step's own limit is the conductor's.
+/// Longer than any installation. The conductor enforces the step's real timeout.
 const LIMIT: Duration = Duration::from_secs(6 * 3600);
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(600);
@@ -54,7 +54,7 @@ impl<'a> Podman<'a> {
     /// Adds a line of the agent's own to the output.
     pub(super) fn note(&mut self, line: &str) {
         tracing::info!(line, "bootc installation");
-        self.log.hear(line);
+        self.log.push_line(line);
     }
 
     /// The standard output of a short command; empty if it fails.
@@ -77,7 +77,7 @@ impl<'a> Podman<'a> {
         Ok(String::new())
     }
 
-    /// Fetches the container. The login is gone from the disk before anything of the container runs.
+    /// Pulls the container. The credentials are deleted before any of its code runs.
     pub(super) async fn pull(
         &mut self,
         machine: &Machine,
@@ -103,7 +103,7 @@ impl<'a> Podman<'a> {
         ended
     }
 
-    /// Ends a container of this task that is left, and everything in it.
+    /// Removes a leftover container of this task, killing its processes.
     pub(super) async fn remove(&self) -> Result<(), TaskError> {
         let mut command = Command::new(self.program);
         command.args(["rm", "--force", "--ignore", "--time=0", &self.name]);
@@ -124,21 +124,22 @@ impl<'a> Podman<'a> {
         arguments: Vec<String>,
     ) -> Result<(), TaskError> {
         self.meter.set_message(what);
-        // podman tells how far it is on standard error, the container on both: all of it in one order.
+        // podman reports progress on stderr and the container uses both streams. Merge them to keep
+        // the order.
         let mut command = Command::new("/bin/sh");
         command.args(["-c", "exec \"$@\" 2>&1", "sh"]).arg(self.program).args(arguments);
         let process = Process::spawn(command).map_err(|error| self.not_run(&error))?;
         let (log, meter) = (&mut self.log, self.meter);
-        let hear = |line: &[u8]| {
+        let push_line = |line: &[u8]| {
             let line = String::from_utf8_lossy(line);
             let line = line.trim_end();
             if !line.is_empty() {
                 tracing::info!(line, "container prints");
                 meter.set_message(line);
-                log.hear(line);
+                log.push_line(line);
             }
         };
-        let ended = process.finish(Vec::new(), LIMIT, self.stop, hear).await;
+        let ended = process.finish(Vec::new(), LIMIT, self.stop, push_line).await;
         let failed = |how: String| TaskError::ContainerFailed {
             message: format!("{what} {how}; it printed last:\n{}", log.text()),
         };
@@ -162,7 +163,7 @@ impl<'a> Podman<'a> {
     }
 }
 
-/// The end of what was printed.
+/// The tail of the output.
 #[derive(Debug, Default)]
 struct Log {
     lines: VecDeque<String>,
@@ -170,7 +171,7 @@ struct Log {
 }
 
 impl Log {
-    fn hear(&mut self, line: &str) {
+    fn push_line(&mut self, line: &str) {
         let line: String = line.chars().take(1024).collect();
         self.bytes += line.len() + 1;
         self.lines.push_back(line);
@@ -192,7 +193,7 @@ mod tests {
     #[test]
     fn log_keeps_only_its_end() {
         let mut log = Log::default();
-        (0..10_000).for_each(|number| log.hear(&format!("line {number}")));
+        (0..10_000).for_each(|number| log.push_line(&format!("line {number}")));
         let text = log.text();
         assert!(text.len() <= INSTALL_LOG_BYTES_MAX && text.ends_with("line 9999"));
     }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::disk::OpenDisk;
-use crate::program::{output_of, ran};
+use crate::program::{output_of, run_checked};
 use crate::task::TaskError;
 
 /// podman's default storage, the only one that bootc reads.
@@ -45,16 +45,20 @@ impl Scratch {
         let divide = || -> io::Result<PathBuf> {
             let tail = attach(&disk, boundary..disk.size_bytes(), false)?;
             // No journal: the space is useless after a crash anyway.
-            ran(Command::new("mke2fs")
-                .args(["-q", "-F", "-t", "ext4", "-m", "0", "-O", "^has_journal"])
-                .arg(&tail))?;
-            ran(Command::new("mount")
-                .args(["-t", "ext4", "-o", "noatime,noinit_itable"])
-                .arg(&tail)
-                .arg(STORAGE))?;
+            run_checked(
+                Command::new("mke2fs")
+                    .args(["-q", "-F", "-t", "ext4", "-m", "0", "-O", "^has_journal"])
+                    .arg(&tail),
+            )?;
+            run_checked(
+                Command::new("mount")
+                    .args(["-t", "ext4", "-o", "noatime,noinit_itable"])
+                    .arg(&tail)
+                    .arg(STORAGE),
+            )?;
             let temporary = Path::new(STORAGE).join("tmp");
             std::fs::create_dir(&temporary)?;
-            ran(Command::new("mount").args(["-o", "bind"]).arg(temporary).arg(TEMPORARY))?;
+            run_checked(Command::new("mount").args(["-o", "bind"]).arg(temporary).arg(TEMPORARY))?;
             attach(&disk, 0..boundary, true)
         };
         let head = divide().map_err(|error| failed("prepare scratch space on", path, &error));
@@ -91,7 +95,7 @@ pub(super) fn release(disk: &Path) -> Result<(), TaskError> {
         for point in points.filter(|point| {
             [STORAGE, TEMPORARY].iter().any(|ours| Path::new(point).starts_with(ours))
         }) {
-            ran(Command::new("umount").arg(point))?;
+            run_checked(Command::new("umount").arg(point))?;
         }
         let listed = output_of(
             Command::new("losetup")
@@ -101,7 +105,7 @@ pub(super) fn release(disk: &Path) -> Result<(), TaskError> {
         )?;
         String::from_utf8_lossy(&listed).split_whitespace().try_for_each(|device| {
             std::fs::File::open(device)?.sync_all()?;
-            ran(Command::new("losetup").args(["--detach", device]))
+            run_checked(Command::new("losetup").args(["--detach", device]))
         })
     };
     release().map_err(|error| failed("release the scratch space on", disk, &error))

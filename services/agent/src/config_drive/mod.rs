@@ -1,8 +1,8 @@
 //! Writing a config drive: an ISO 9660 volume in a partition at the end of the root device. Where Linux could not mount
 //! that, it is a FAT with the same files.
 //!
-//! The content is written before the table that makes it a partition, so whoever finds the
-//! partition finds it whole. Repeated, it writes the same content to the same place.
+//! The content is written before the table that makes it a partition, so a visible partition is
+//! always complete. The task is idempotent.
 
 mod placement;
 
@@ -26,7 +26,7 @@ use placement::{Addition, TableChange};
 /// Where the primary volume descriptor of ISO 9660 is, in bytes.
 const DESCRIPTOR_OFFSET_BYTES: u64 = 32 * 1024;
 
-/// The largest sectors, in bytes, of a disk on which Linux mounts an ISO 9660: its own blocks.
+/// Linux mounts ISO 9660 only if the disk's sectors are no larger than its blocks.
 const ISO_SECTOR_BYTES_MAX: u64 = 2048;
 
 /// Writes the task's volume.
@@ -112,7 +112,7 @@ fn verify(disk: &OpenDisk, extent: Extent, iso: &[u8]) -> Result<(), TaskError> 
     })
 }
 
-/// Writes the volume; what else the place held is gone, so that nothing is recognised in it.
+/// Writes the volume and clears the rest of the extent, so that no stale signature remains.
 fn fill(disk: &OpenDisk, extent: Extent, iso: &[u8]) -> Result<(), TaskError> {
     if disk.sector_bytes() > ISO_SECTOR_BYTES_MAX {
         return fill_with_fat(&disk.part(extent.range())?, iso);
@@ -123,7 +123,7 @@ fn fill(disk: &OpenDisk, extent: Extent, iso: &[u8]) -> Result<(), TaskError> {
     Ok(disk.flush()?)
 }
 
-/// Makes a place a FAT with the documents of the volume.
+/// Formats `part` as FAT and copies the files of `iso` into it.
 fn fill_with_fat(part: &OpenDisk, iso: &[u8]) -> Result<(), TaskError> {
     let files = read_files(iso)
         .map_err(|error| TaskError::invalid("iso", "", format!("cannot be read: {error}")))?;
@@ -216,7 +216,7 @@ mod tests {
         meta_data["name"].as_str().unwrap().to_owned()
     }
 
-    /// What sfdisk says about the partition at `offset_bytes`.
+    /// sfdisk's line for the partition at `offset_bytes`.
     fn partition_line(disk: &Path, offset_bytes: u64) -> String {
         let dump = Command::new("sfdisk").arg("--dump").arg(disk).output().unwrap();
         let dump = String::from_utf8(dump.stdout).unwrap();
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn on_a_gpt_it_is_the_last_partition_and_repeating_changes_nothing() {
+    fn appends_gpt_partition_idempotently() {
         let disk = disk(200, "label: gpt\nsize=50MiB, name=root\n");
         let report = write_drive(disk.path(), drive("one")).unwrap();
 
@@ -242,26 +242,26 @@ mod tests {
         let before = std::fs::read(disk.path()).unwrap();
         assert_eq!(write_drive(disk.path(), drive("one")).unwrap(), report);
         assert!(before == std::fs::read(disk.path()).unwrap(), "the second time changed something");
-        // Another drive takes the same place.
+        // A second config drive reuses the partition.
         assert_eq!(write_drive(disk.path(), drive("two")).unwrap(), report);
         assert_eq!(name_on(disk.path(), &report), "two");
     }
 
     #[test]
-    fn on_an_mbr_it_takes_a_primary_entry() {
+    fn uses_primary_mbr_entry() {
         let disk = disk(200, "label: dos\nsize=20MiB\nsize=20MiB\nsize=20MiB\n");
         let report = write_drive(disk.path(), drive("one")).unwrap();
         assert_eq!((report.offset_bytes % MIB, report.size_bytes), (0, MAX_SIZE_BYTES));
         assert!(partition_line(disk.path(), report.offset_bytes).contains("type=83"));
         assert_eq!(name_on(disk.path(), &report), "one");
-        // Found again by what it holds: an MBR has no names.
+        // An MBR has no partition names, so the drive is recognised by its content.
         assert_eq!(write_drive(disk.path(), drive("two")).unwrap(), report);
         assert_eq!(name_on(disk.path(), &report), "two");
     }
 
-    /// Linux mounts no ISO 9660 there.
+    /// Linux cannot mount ISO 9660 on such a disk.
     #[test]
-    fn on_sectors_of_4096_bytes_it_is_a_fat_with_the_same_documents() {
+    fn writes_fat_on_4096_byte_sectors() {
         let object = |json: serde_json::Value| json.as_object().unwrap().clone();
         let given = ConfigDrive {
             meta_data: object(serde_json::json!({ "name": "two" })),
@@ -269,7 +269,8 @@ mod tests {
             user_data: b"#cloud-config\n".to_vec(),
             vendor_data: Some(object(serde_json::json!({ "of": "vendor" }))),
         };
-        // As large as disks are, of which `mkfs.fat` sees all. The MBR is that of another disk with as many sectors.
+        // Use a realistic size, because `mkfs.fat` sees the whole disk. The MBR is taken from
+        // another disk with the same sector count.
         let mbr = disk(600, "label: dos\nsize=1MiB\n");
         let gpt = tempfile::NamedTempFile::new().unwrap();
         gpt.as_file().set_len(600 * MIB).unwrap();
@@ -282,7 +283,7 @@ mod tests {
         for file in [&gpt, &mbr] {
             let disk = open(file);
             let report = write_to(&disk, &drive("one")).unwrap();
-            // It is found again, and what it held is replaced.
+            // A second write finds the partition and replaces its content.
             assert_eq!(write_to(&disk, &given.build().unwrap()).unwrap(), report);
             let place = report.offset_bytes..report.offset_bytes + report.size_bytes;
             let part = disk.part(place).unwrap();
@@ -302,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn it_takes_what_is_left_if_that_is_enough() {
+    fn shrinks_to_remaining_space() {
         let disk = disk(100, "label: gpt\nsize=60MiB\n");
         let report = write_drive(disk.path(), drive("one")).unwrap();
         assert!(report.size_bytes < MAX_SIZE_BYTES);
@@ -310,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn without_room_it_says_why_and_touches_nothing() {
+    fn fails_without_space_and_leaves_disk_unchanged() {
         let cases = [
             ("label: gpt\n,\n", "behind its last partition"),
             ("label: dos\nsize=9MiB\nsize=9MiB\nsize=9MiB\nsize=9MiB\n", "4 primary entries"),
@@ -330,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn its_size_is_bounded() {
+    fn enforces_size_limits() {
         let disk = disk(200, "label: gpt\nsize=50MiB\n");
         for iso in [Vec::new(), vec![1; MAX_SIZE_BYTES as usize + 1]] {
             assert_eq!(write_drive(disk.path(), iso).unwrap_err().reason(), "INVALID_TASK");
@@ -360,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_mbr_gets_a_logical_partition() {
+    fn adds_logical_partition_to_full_mbr() {
         for logical in ["", "size=5MiB\nsize=5MiB\n"] {
             let disk = disk(
                 200,
@@ -375,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn config_drives_of_the_image_give_way() {
+    fn replaces_config_drives_of_image() {
         use std::os::unix::fs::FileExt;
 
         for script in [
@@ -393,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hybrid_iso_gets_it_in_the_table_that_linux_reads() {
+    fn uses_table_that_linux_reads_on_hybrid_iso() {
         for options in [
             "-isohybrid-mbr mbr -e efi -no-emul-boot -isohybrid-gpt-basdat",
             "-append_partition 2 0xef efi",
@@ -427,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gpt_that_linux_ignores_fails_the_step() {
+    fn rejects_gpt_that_linux_ignores() {
         let disk = disk(100, "label: gpt\nsize=9MiB\n");
         std::os::unix::fs::FileExt::write_all_at(disk.as_file(), &[0; 64], 446).unwrap();
         let error = write_drive(disk.path(), drive("one")).unwrap_err();

@@ -127,7 +127,7 @@ impl DiskView<'_> {
         mbr.logical_partitions(self.geometry, self.read)
     }
 
-    /// Whether a partition has the volume of a config drive, which is known by its name.
+    /// Whether a partition's volume has the config drive label.
     pub(super) fn holds_config_drive(&self, extent: Extent) -> Result<bool, TaskError> {
         let mut boot_sector = [0; 90];
         let mut descriptor = [0; 72];
@@ -138,7 +138,7 @@ impl DiskView<'_> {
         (self.read)(&mut descriptor, extent.offset_bytes + DESCRIPTOR_OFFSET_BYTES)?;
         // Names are padded with spaces.
         let is_named = |name: &[u8]| name.trim_ascii_end().eq_ignore_ascii_case(LABEL.as_bytes());
-        // ISO 9660: type 1, "CD001". A FAT states its kind behind its name.
+        // ISO 9660: type 1, "CD001". In a FAT, the type follows the label.
         let is_iso = descriptor.starts_with(b"\x01CD001") && is_named(&descriptor[40..72]);
         let is_fat = [43, 71].into_iter().any(|at| {
             boot_sector[at + 11..].starts_with(b"FAT") && is_named(&boot_sector[at..at + 11])

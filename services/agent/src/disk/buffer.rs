@@ -1,9 +1,9 @@
-//! Memory that O_DIRECT accepts.
+//! Aligned buffers for O_DIRECT.
 
 use std::ops::{Deref, DerefMut};
 
-/// What the address, offset and length of a direct transfer must be multiples of, in bytes.
-/// 4096 suits every disk: logical sectors are 512 or 4096.
+/// The alignment of a direct transfer's address, offset and length. 4096 suits every disk: logical
+/// sectors are 512 or 4096.
 pub(crate) const DIRECT_ALIGNMENT_BYTES: usize = 4096;
 
 /// Zeroed bytes whose first one lies on a [`DIRECT_ALIGNMENT_BYTES`] boundary. The allocation is
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buffers_are_aligned_wherever_they_land() {
+    fn allocates_aligned_buffers() {
         let buffers: Vec<_> = (1..40).map(|n| AlignedBuffer::new(n * 1000)).collect();
         for buffer in &buffers {
             assert_eq!(buffer.as_ptr().addr() % DIRECT_ALIGNMENT_BYTES, 0);

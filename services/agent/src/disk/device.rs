@@ -1,5 +1,5 @@
 //! An open disk: a block device, or a regular file that acts as one. Positional reads and writes,
-//! zeroing, flushing. Knows nothing of what the bytes mean.
+//! zeroing, flushing.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -15,7 +15,7 @@ use rustix::io::Errno;
 use super::buffer::{AlignedBuffer, is_direct};
 use super::reread;
 
-/// How much is written at once where the kernel cannot zero a range for us, and read back at once, in bytes.
+/// The transfer size for writing zeros where the kernel cannot zero a range, and for verifying.
 const ZERO_WRITE_BYTES: usize = 1024 * 1024;
 
 /// Sector size of a regular file that acts as a disk, in bytes.
@@ -25,11 +25,9 @@ const FILE_SECTOR_BYTES: u32 = 512;
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {operation} {device} at byte {offset_bytes}")]
 pub(crate) struct DiskError {
-    /// What was attempted.
     pub(crate) operation: &'static str,
     /// The device or file.
     pub(crate) device: String,
-    /// Where on the disk, in bytes.
     pub(crate) offset_bytes: u64,
     #[source]
     pub(crate) source: io::Error,
@@ -39,12 +37,12 @@ pub(crate) struct DiskError {
 #[derive(Debug)]
 pub(crate) struct OpenDisk {
     path: PathBuf,
-    /// Through the page cache: for what is not aligned.
+    /// Uses the page cache, for unaligned transfers.
     buffered: File,
-    /// Past the page cache: keeps memory flat and is twice as fast. `None` where the file system
-    /// does not offer it.
+    /// Bypasses the page cache: keeps memory flat and is twice as fast. `None` where the file
+    /// system does not offer it.
     direct: Option<File>,
-    /// Where on the device it begins: other than 0 for a part of a disk.
+    /// The offset on the device, for a view of part of a disk.
     start_bytes: u64,
     size_bytes: u64,
     sector_bytes: u32,
@@ -80,7 +78,7 @@ impl OpenDisk {
             } else {
                 FILE_SECTOR_BYTES
             };
-            // The metadata of a block device has no length; its end has.
+            // A block device's metadata has no length, so seek to its end.
             let size_bytes = rustix::fs::seek(&buffered, SeekFrom::End(0))?;
             Ok(Self {
                 path: path.to_owned(),
@@ -100,7 +98,7 @@ impl OpenDisk {
         })
     }
 
-    /// A range of the disk as a disk of its own: nothing outside of it can be reached by that.
+    /// A view of `range` that cannot access anything outside it.
     pub(crate) fn part(&self, range: Range<u64>) -> Result<Self, DiskError> {
         let fault = || self.at_fault("open", range.start);
         if range.start > range.end || range.end > self.size_bytes {
@@ -116,17 +114,17 @@ impl OpenDisk {
         })
     }
 
-    /// The device's name for people and reports.
+    /// The device's name for messages and reports.
     pub(crate) fn name(&self) -> String {
         self.path.display().to_string()
     }
 
-    /// The device or file that it is, or is a part of.
+    /// The underlying device or file.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Where on the device it begins, in bytes.
+    /// The offset on the underlying device.
     pub(crate) fn start_bytes(&self) -> u64 {
         self.start_bytes
     }
@@ -135,13 +133,12 @@ impl OpenDisk {
         self.size_bytes
     }
 
-    /// The disk as if it had other sectors.
+    /// Overrides the sector size.
     #[cfg(test)]
     pub(crate) fn with_sectors_of(self, sector_bytes: u32) -> Self {
         Self { sector_bytes, ..self }
     }
 
-    /// What a partition table has to know of it.
     pub(crate) fn geometry(&self) -> Geometry {
         Geometry { size_bytes: self.size_bytes, sector_bytes: self.sector_bytes() }
     }
@@ -158,8 +155,8 @@ impl OpenDisk {
         file.read_exact_at(bytes, at).map_err(self.at_fault("read", offset_bytes))
     }
 
-    /// Whether `bytes` could be filled as by [`Self::read_at`], for who can do without them. What cannot be read is often
-    /// mended by writing to it; a disk that is dead fails then.
+    /// A best-effort [`Self::read_at`]. Writing often repairs an unreadable sector, and a dead disk
+    /// fails at that write.
     pub(crate) fn could_read_at(&self, bytes: &mut [u8], offset_bytes: u64) -> bool {
         match self.read_at(bytes, offset_bytes) {
             Ok(()) => true,
@@ -184,8 +181,8 @@ impl OpenDisk {
             return Ok(());
         }
         let at = self.place("zero", offset_bytes, length_bytes)?;
-        // Only a hole when the device guarantees zeros from then on; the second asks for zeros
-        // by any means the kernel has. Both answer an error rather than leave old data.
+        // The first mode succeeds only if the device guarantees zeros; the second zeroes by any
+        // means. Both fail rather than leave old data.
         let modes = [
             FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
             FallocateFlags::ZERO_RANGE | FallocateFlags::KEEP_SIZE,
@@ -201,7 +198,7 @@ impl OpenDisk {
         self.overwrite(offset_bytes, length_bytes)
     }
 
-    /// Writes zeros over a range, whatever the kernel could do instead.
+    /// Writes zeros explicitly, without kernel offload.
     pub(crate) fn overwrite(&self, offset_bytes: u64, length_bytes: u64) -> Result<(), DiskError> {
         let zeros = AlignedBuffer::new(ZERO_WRITE_BYTES);
         let end = offset_bytes + length_bytes;
@@ -214,7 +211,7 @@ impl OpenDisk {
         Ok(())
     }
 
-    /// Where in a range the first byte is that is not zero, if there is one.
+    /// The offset of the first non-zero byte in `range`.
     pub(crate) fn first_set_byte(&self, range: Range<u64>) -> Result<Option<u64>, DiskError> {
         let mut buffer = AlignedBuffer::new(ZERO_WRITE_BYTES);
         let mut at = range.start;
@@ -222,7 +219,7 @@ impl OpenDisk {
             let length = (range.end - at).min(ZERO_WRITE_BYTES as u64);
             let part = &mut buffer[..usize::try_from(length).unwrap_or(ZERO_WRITE_BYTES)];
             self.read_at(part, at)?;
-            // Without an early end, many bytes are looked at at once.
+            // A fold without an early exit can be vectorised.
             if part.iter().fold(0, |set, byte| set | byte) != 0 {
                 let zeros = part.iter().take_while(|byte| **byte == 0).count();
                 return Ok(Some(at + zeros as u64));
@@ -245,8 +242,8 @@ impl OpenDisk {
             .map_err(self.at_fault("drop the cache of", 0))
     }
 
-    /// Has the kernel read the partition table anew. Best effort: a disk in use keeps its old
-    /// view until the reboot that follows a deployment.
+    /// Makes the kernel reread the partition table. Best effort: a disk in use keeps its old view
+    /// until the reboot that follows a deployment.
     pub(crate) fn reread_partition_table(&self) {
         if !self.is_block_device {
             return;
@@ -256,7 +253,7 @@ impl OpenDisk {
         }
     }
 
-    /// Where on the device a range of the disk begins; refused when it reaches beyond the disk.
+    /// Bounds-checks a range and returns its offset on the underlying device.
     fn place(
         &self,
         operation: &'static str,
@@ -301,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn zeroing_reaches_exactly_its_range() {
+    fn zero_covers_exact_range() {
         for (offset, length) in [(0, 4096), (4096, 1 << 20), (1, 4094), (700_001, 1_300_003)] {
             let (file, disk) = dirty_disk(3_000_000);
             disk.zero(offset, length).unwrap();
@@ -315,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn written_zeros_reach_exactly_their_range() {
+    fn overwrite_covers_exact_range() {
         let (file, disk) = dirty_disk(3_000_000);
         disk.overwrite(4096, 2_500_000).unwrap();
         let content = std::fs::read(file.path()).unwrap();
@@ -339,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_a_disk_of_its_own() {
+    fn part_confines_access_to_its_range() {
         let (file, disk) = dirty_disk(64 << 10);
         let part = disk.part(8192..24576).unwrap();
         assert_eq!(part.size_bytes(), 16384);
@@ -359,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn one_bit_among_zeros_is_found() {
+    fn finds_single_set_bit() {
         let piece = ZERO_WRITE_BYTES as u64;
         let (_file, disk) = dirty_disk(2 * piece);
         disk.zero(0, 2 * piece).unwrap();
@@ -371,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_the_disk_is_an_error() {
+    fn rejects_access_past_end() {
         let (_file, disk) = dirty_disk(4096);
         let error = disk.read_at(&mut [0; 16], 4090).unwrap_err();
         assert_eq!((error.operation, error.offset_bytes), ("read", 4090));

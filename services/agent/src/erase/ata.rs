@@ -7,7 +7,7 @@ use std::io;
 use std::path::Path;
 use std::process::Command;
 
-use crate::program::{output_of, ran};
+use crate::program::{output_of, run_checked};
 
 /// hdparm's word for the empty password.
 const PASSWORD: &str = "NULL";
@@ -35,7 +35,7 @@ impl Security {
 }
 
 fn send(hdparm: &Path, device: &Path, option: &str) -> io::Result<()> {
-    ran(Command::new(hdparm).args(["--user-master", "u", option, PASSWORD]).arg(device))
+    run_checked(Command::new(hdparm).args(["--user-master", "u", option, PASSWORD]).arg(device))
 }
 
 /// Removes the password that an interrupted erasure has left.
@@ -47,7 +47,7 @@ pub(super) fn unlock(hdparm: &Path, device: &Path) -> io::Result<()> {
     if security.is("enabled") { send(hdparm, device, "--security-disable") } else { Ok(()) }
 }
 
-/// Has the drive erase itself, and returns the method.
+/// Runs a secure erase and returns the method used.
 pub(super) fn erase(hdparm: &Path, device: &Path) -> io::Result<&'static str> {
     let security = Security::read(hdparm, device)?;
     if !security.is("supported") || security.is("frozen") || security.is("enabled") {
@@ -90,7 +90,7 @@ printf '%s ' "${3#--security-}" >>"$device"
 "#;
 
     #[test]
-    fn no_password_is_left_on_the_drive() {
+    fn erase_leaves_no_password() {
         let directory = tempfile::tempdir().unwrap();
         let hdparm = directory.path().join("hdparm");
         std::fs::write(&hdparm, HDPARM).unwrap();

@@ -35,7 +35,7 @@ const MARKER: &[u8] = b"bessemer: not erased yet";
 pub(super) fn erase(
     found: &FoundDisk,
     minimum: Option<Level>,
-    left: &Left,
+    left: &Checkpoint,
     meter: &Meter,
     stop: &CancellationToken,
 ) -> Result<Medium, TaskError> {
@@ -84,7 +84,7 @@ pub(super) fn erase(
 
 fn overwrite(
     disk: &OpenDisk,
-    left: &Left,
+    left: &Checkpoint,
     meter: &Meter,
     stop: &CancellationToken,
 ) -> Result<(), TaskError> {
@@ -145,7 +145,7 @@ fn digest(disk: &OpenDisk, part: Extent) -> Result<blake3::Hash, DiskError> {
 /// The ranges still to overwrite. They survive an agent restart but not a reboot, after which the
 /// disks may be different ones.
 #[derive(Debug)]
-pub(super) struct Left {
+pub(super) struct Checkpoint {
     path: PathBuf,
     known: Mutex<Known>,
 }
@@ -155,11 +155,11 @@ struct Known {
     #[serde(default)]
     version: bessemer_wire::format_version::FormatVersion<1>,
     task_id: String,
-    /// From the start of each disk on, in bytes.
+    /// The length of each disk's prefix that remains to be erased.
     left_bytes: BTreeMap<String, u64>,
 }
 
-impl Left {
+impl Checkpoint {
     /// Loads the progress of the same task from before an agent restart.
     pub(super) fn of_task(state_dir: &Path, task_id: &str) -> Self {
         let path = state_dir.join("overwrite.json");
@@ -218,13 +218,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_same_task_goes_on_where_it_was() {
+    fn resumes_only_same_task() {
         let memory = tempfile::tempdir().unwrap();
         let disk = tempfile::NamedTempFile::new().unwrap();
         disk.as_file().set_len(1 << 20).unwrap();
         let open = OpenDisk::open(disk.path()).unwrap();
-        let left = |task_id| Left::of_task(memory.path(), task_id).of_disk(&open);
-        Left::of_task(memory.path(), "plan/1").note(&open, 4096);
+        let left = |task_id| Checkpoint::of_task(memory.path(), task_id).of_disk(&open);
+        Checkpoint::of_task(memory.path(), "plan/1").note(&open, 4096);
         assert_eq!((left("plan/1"), left("plan/2")), (4096, 1 << 20));
     }
 
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_erases_nothing_is_noticed_on_uniform_data() {
+    fn detects_ineffective_erase_on_uniform_data() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), vec![0xa5; 3 << 20]).unwrap();
         let disk = OpenDisk::open(file.path()).unwrap();

@@ -5,7 +5,7 @@ use bessemer_proto::v1::{EraseDevicesTask, EraseReport, ErasedDevice};
 use bessemer_runtime::chain;
 use tokio_util::sync::CancellationToken;
 
-use super::content::{self, Left};
+use super::content::{self, Checkpoint};
 use super::namespaces::Attached;
 use super::{drive, media};
 use crate::machine::{FoundDisk, Machine};
@@ -30,7 +30,7 @@ pub(crate) fn erase_devices(
     let arrays = Stopped::all(machine)?;
     let targets = media::targets(machine)?;
     meter.set_total(targets.iter().map(|it| it.disk.size_bytes).sum());
-    let left = Left::of_task(machine.state_dir(), task_id);
+    let left = Checkpoint::of_task(machine.state_dir(), task_id);
     let results = erase_all(&targets, minimum, &left, meter, stop);
     if stop.is_cancelled() {
         return Err(TaskError::Cancelled);
@@ -64,7 +64,7 @@ pub(crate) fn erase_devices(
 fn erase_all(
     targets: &[FoundDisk],
     minimum: Option<Level>,
-    left: &Left,
+    left: &Checkpoint,
     meter: &Meter,
     stop: &CancellationToken,
 ) -> Vec<Medium> {
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_and_the_report_says_how_that_is_known() {
+    fn erases_everything_and_reports_verification() {
         let memory = tempfile::tempdir().unwrap();
         let length = (130 << 20) + 512;
         let (disk, other) = (used_disk(length), used_disk(1 << 20));
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn stopped_it_leaves_the_beginning_by_which_the_disk_is_known_as_used() {
+    fn cancel_leaves_start_of_disk_intact() {
         let (memory, disk) = (tempfile::tempdir().unwrap(), used_disk(1 << 20));
         let machine = machine(&[disk.path()], memory.path());
         let stop = CancellationToken::new();
@@ -148,9 +148,9 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_fails_is_what_is_told() {
+    fn reports_failing_disk() {
         let (memory, disk) = (tempfile::tempdir().unwrap(), used_disk(1 << 20));
-        // It has no bytes, and cannot be flushed.
+        // `/dev/full` has size zero and cannot be flushed.
         let machine = machine(&[disk.path(), Path::new("/dev/full")], memory.path());
         let stop = CancellationToken::new();
         let error = erase_devices(

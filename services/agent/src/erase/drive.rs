@@ -71,7 +71,8 @@ pub(crate) fn unlock_drives(machine: &Machine) {
     }
 }
 
-/// Makes a drive usable again after an erasure that was interrupted. One that is not fails at its first read.
+/// Makes a drive usable again after an erasure that was interrupted. An unrecovered drive fails at
+/// its first read.
 pub(super) fn recover(found: &FoundDisk) {
     let recovered = match Drive::of(found) {
         Some(Drive::Nvme) => {

@@ -16,12 +16,12 @@ use crate::machine::{FoundDisk, Machine};
 use crate::raid;
 use crate::task::{Meter, TaskError};
 
-/// What is erased at the start of a disk and of each partition, in bytes. The farthest signature
-/// there is the last place of LUKS2's second header, at 4 MiB.
+/// The length erased at the start of a disk and of each partition. The farthest signature is
+/// LUKS2's second header, at up to 4 MiB.
 const START_BYTES: u64 = 8 * 1024 * 1024;
 
-/// What is erased at the end, in bytes: the backup GPT, md superblocks 0.9 and 1.0, LVM's and ZFS's
-/// second copies all lie within the last MiB.
+/// The length erased at the end: the backup GPT, md superblocks 0.9 and 1.0, LVM's and ZFS's second
+/// copies all lie within the last MiB.
 const END_BYTES: u64 = 4 * 1024 * 1024;
 
 /// Offsets of further copies, in bytes. Btrfs keeps copies of its superblock at 64 MiB and 256 GiB. Ceph keeps copies of its
@@ -136,11 +136,11 @@ fn erase(
     Ok(())
 }
 
-/// What is erased on `disk`: the partitions' metadata first. A cut then leaves the table by which
-/// the next attempt finds them.
+/// The extents to erase. Partitions come first, so that an interruption leaves the table for the
+/// next attempt.
 fn plan(disk: &OpenDisk) -> Vec<Extent> {
     let whole = Extent { offset_bytes: 0, size_bytes: disk.size_bytes() };
-    // Where nothing can be read, there is no table; its other copy may be whole.
+    // Treat unreadable sectors as zeros: the table's other copy may be intact.
     let read = |bytes: &mut [u8], offset_bytes| -> Result<(), Infallible> {
         if !disk.could_read_at(bytes, offset_bytes) {
             bytes.fill(0);
@@ -157,7 +157,7 @@ fn plan(disk: &OpenDisk) -> Vec<Extent> {
     let hidden = gpt.filter(|_| matches!(table, Some(Table::Mbr(_)))).map(Table::Gpt);
     let primary: Vec<_> = hidden.iter().chain(&table).flat_map(Table::partitions).collect();
     let metadata = |area: Extent| area.clipped_to(whole).map(metadata_of).unwrap_or_default();
-    // The chain of boot records goes from its end, so that a cut leaves the rest of it readable.
+    // Erase the chain of boot records backwards, so that an interruption leaves the rest readable.
     let logical = logical
         .iter()
         .rev()
@@ -205,7 +205,7 @@ mod tests {
         )
     }
 
-    /// What `wipefs` recognises on the disk, and in it from `offset_bytes` on.
+    /// The signatures that `wipefs` finds on the disk, starting at `offset_bytes`.
     fn signatures(disk: &Path, offset_bytes: u64) -> String {
         let copy = tempfile::NamedTempFile::new().unwrap();
         let content = std::fs::read(disk).unwrap();
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_recognised_any_more_and_data_is_left_alone() {
+    fn erases_signatures_and_keeps_data() {
         let disk = used_disk();
         assert!(signatures(disk.path(), 0).contains("gpt"));
         assert!(signatures(disk.path(), MIB).contains("swap"));
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn stopped_it_leaves_the_table_to_begin_again_with() {
+    fn cancel_keeps_table_for_retry() {
         let disk = used_disk();
         let stop = CancellationToken::new();
         stop.cancel();
@@ -257,14 +257,14 @@ mod tests {
         assert!(signatures(disk.path(), 0).contains("gpt"));
     }
 
-    /// To erase is what mends such sectors.
+    /// Erasing repairs unreadable sectors.
     #[test]
-    fn a_disk_whose_table_cannot_be_read_is_erased_all_the_same() {
+    fn erases_disk_with_unreadable_table() {
         let disk = used_disk();
         let open = OpenDisk::open(disk.path()).unwrap();
         let whole = Extent { offset_bytes: 0, size_bytes: open.size_bytes() };
         assert!(plan(&open).len() > metadata_of(whole).len());
-        // Behind its end nothing can be read, and all can be written.
+        // Past the end of a file, reads fail and writes succeed.
         disk.as_file().set_len(0).unwrap();
         assert_eq!(plan(&open), metadata_of(whole));
     }

@@ -1,4 +1,4 @@
-//! Erasing disks: what they are recognised by, or all of their content. What was erased is read back.
+//! Erases disks' metadata or their whole content, and verifies the result.
 
 mod ata;
 mod content;
@@ -17,7 +17,7 @@ pub(crate) use devices::erase_devices;
 pub(crate) use drive::unlock_drives;
 pub(crate) use metadata::{erase_devices_metadata, erase_metadata_of};
 
-/// Reads back that nothing is left in a range.
+/// Verifies that `extent` reads as zeros.
 fn check(disk: &OpenDisk, extent: Extent) -> Result<(), TaskError> {
     match disk.first_set_byte(extent.range())? {
         Some(offset_bytes) => Err(TaskError::NotErased { disk: disk.name(), offset_bytes }),

@@ -1,4 +1,5 @@
-//! ext4: made by `mke2fs`, and read without the kernel, which trusts what it mounts.
+//! Creates ext4 with `mke2fs` and reads it in user space, because mounting an untrusted file system
+//! is unsafe.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -8,9 +9,9 @@ use ext4_view::{Ext4, Ext4Read};
 
 use super::FileSystemError;
 use crate::disk::OpenDisk;
-use crate::program::ran;
+use crate::program::run_checked;
 
-/// Makes an empty ext4 of all of `part`.
+/// Formats `part` as ext4.
 pub(crate) fn make(part: &OpenDisk, label: &str) -> Result<(), FileSystemError> {
     let fault = |source| FileSystemError { action: "make an ext4", device: part.name(), source };
     let mut command = Command::new("mke2fs");
@@ -19,10 +20,10 @@ pub(crate) fn make(part: &OpenDisk, label: &str) -> Result<(), FileSystemError> 
         .arg(format!("offset={},lazy_itable_init=1", part.start_bytes()))
         .arg(part.path())
         .arg(format!("{}k", part.size_bytes() / 1024));
-    ran(&mut command).map_err(fault)
+    run_checked(&mut command).map_err(fault)
 }
 
-/// The ext4 (or ext2, ext3) of all of `part`, for reading.
+/// Opens the ext2, ext3 or ext4 on `part` for reading.
 pub(crate) fn open(part: OpenDisk) -> Result<Ext4, ext4_view::Ext4Error> {
     Ext4::load(Box::new(Reader(part)))
 }

@@ -1,4 +1,4 @@
-//! File systems on parts of a disk: telling which one is there, making new ones, and writing into those of others.
+//! Detects, creates and modifies file systems.
 
 pub(crate) mod ext4;
 pub(crate) mod fat;
@@ -16,22 +16,20 @@ use crate::disk::{DiskError, OpenDisk};
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action} on {device}")]
 pub(crate) struct FileSystemError {
-    /// What was attempted.
     pub(crate) action: &'static str,
     pub(crate) device: String,
     #[source]
     pub(crate) source: io::Error,
 }
 
-/// A file system that was found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Found {
-    /// As `mount` calls it.
+    /// The type name used by `mount`.
     pub(crate) name: &'static str,
     pub(crate) uuid: Uuid,
 }
 
-/// A mark by which a file system is known, and where its UUID is, in bytes.
+/// A file system's signature, and the byte offsets of the signature and the UUID.
 struct Mark {
     name: &'static str,
     mark: &'static [u8],
@@ -39,14 +37,14 @@ struct Mark {
     uuid_at: u64,
 }
 
-/// Those that Linux systems have their root on. ext2 and ext3 are read as ext4.
+/// Common Linux root file systems. ext2 and ext3 are reported as ext4.
 const MARKS: [Mark; 3] = [
     Mark { name: "ext4", mark: &[0x53, 0xef], mark_at: 1024 + 56, uuid_at: 1024 + 104 },
     Mark { name: "xfs", mark: b"XFSB", mark_at: 0, uuid_at: 32 },
     Mark { name: "btrfs", mark: b"_BHRfS_M", mark_at: 65_536 + 64, uuid_at: 65_536 + 32 },
 ];
 
-/// The file system that begins where `disk` begins, if it is one of those known.
+/// Detects a known file system at the start of `disk`.
 pub(crate) fn probe(disk: &OpenDisk) -> Result<Option<Found>, DiskError> {
     for Mark { name, mark, mark_at, uuid_at } in MARKS {
         if disk.size_bytes() < mark_at + mark.len() as u64 || disk.size_bytes() < uuid_at + 16 {

@@ -1,5 +1,5 @@
-//! A file system that the kernel has mounted. It is nowhere in the tree of directories: what is on it is reached through here
-//! alone, and no path leads out of it. It is unmounted when this is dropped, and when the process ends, however it does.
+//! A detached mount. It is reachable only through its descriptor, and no path can escape it. The
+//! kernel unmounts it on drop or when the process exits, even after a crash.
 
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind};
@@ -16,12 +16,12 @@ use rustix::mount::{
 
 use super::FileSystemError;
 
-/// Modes of what is made, unless told.
+/// Default modes for new files and directories.
 const FILE_MODE: Mode = Mode::from_raw_mode(0o644);
 const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o755);
 
-/// How often a path is followed anew when something was renamed meanwhile, wherever that was: the kernel cannot tell then
-/// whether a `..` has led out.
+/// Attempts to resolve a path. After a concurrent rename anywhere in the system, the kernel cannot
+/// rule out that a `..` escaped, and fails the lookup.
 const ATTEMPTS: usize = 128;
 
 /// A mounted file system.
@@ -31,7 +31,7 @@ pub(crate) struct MountedFs {
 }
 
 impl MountedFs {
-    /// Mounts what is on `device`, a file system that the kernel calls `kind`. Its devices and programs are of no use there.
+    /// Mounts `device` as file system type `kind`, with device nodes and execution disabled.
     pub(crate) fn mount(device: &Path, kind: &str) -> Result<Self, FileSystemError> {
         let mount = || -> Result<OwnedFd, Errno> {
             let context = fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)?;
@@ -54,19 +54,19 @@ impl MountedFs {
         self.open_directory(path).is_ok()
     }
 
-    /// Opens a file for writing, and empties it. It is made if it is missing, and so are directories that lead to it; the last
-    /// one of these gets `directory_mode`.
+    /// Creates or truncates a file, creating missing parents. A new direct parent gets
+    /// `directory_mode`.
     pub(crate) fn create(&self, path: &Path, directory_mode: Option<u32>) -> io::Result<File> {
         let (directory, is_new) = self.make_directory(parent(path))?;
         if let Some(mode) = directory_mode.filter(|_| is_new) {
             directory.set_permissions(Permissions::from_mode(mode))?;
         }
-        // A pipe would have us wait for a reader.
+        // Without `NONBLOCK`, opening a FIFO would wait for a reader.
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::NONBLOCK;
         self.open(path, flags, FILE_MODE)
     }
 
-    /// Removes a file. One that is not there is as good.
+    /// Removes a file. Succeeds if it does not exist.
     pub(crate) fn remove(&self, path: &Path) -> io::Result<()> {
         let remove = || -> io::Result<()> {
             let directory = self.open_directory(parent(path))?;
@@ -83,7 +83,7 @@ impl MountedFs {
         Ok(syncfs(self.open_directory(Path::new("."))?)?)
     }
 
-    /// The directory at `path`, with those that are missing on the way. Answers whether it is new.
+    /// Opens a directory, creating it and its parents as needed. Also returns whether it is new.
     fn make_directory(&self, path: &Path) -> io::Result<(File, bool)> {
         let mut way = PathBuf::from(".");
         let mut reached = (self.open_directory(&way)?, false);
@@ -104,7 +104,7 @@ impl MountedFs {
         self.open(path, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())
     }
 
-    /// Opens what a system whose root this is has at `path`: links that begin with `/` begin here.
+    /// Opens `path` as in a chroot: absolute symlinks resolve against this mount.
     fn open(&self, path: &Path, flags: OFlags, mode: Mode) -> io::Result<File> {
         let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
         for _ in 0..ATTEMPTS {

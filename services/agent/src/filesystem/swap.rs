@@ -1,4 +1,4 @@
-//! Swap space, as `mkswap` makes it: a page that names and counts the others.
+//! Writes a swap header page, like `mkswap`.
 
 use uuid::Uuid;
 
@@ -6,7 +6,7 @@ use crate::disk::{DiskError, OpenDisk};
 
 /// The page size of every machine that the agent runs on.
 const PAGE_BYTES: usize = 4096;
-/// Behind the room for a boot block (Linux, `union swap_header`).
+/// After the room for a boot block (Linux, `union swap_header`).
 const HEADER_AT: usize = 1024;
 const VERSION: u32 = 1;
 const SIGNATURE: &[u8; 10] = b"SWAPSPACE2";

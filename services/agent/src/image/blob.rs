@@ -8,11 +8,11 @@ use bessemer_runtime::tls::Transport;
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use super::server::{Body, HttpClient, Trouble};
+use super::server::{Body, FetchError, HttpClient};
 use super::source::Sources;
 use crate::task::{Meter, TaskError};
 
-/// How long no cache may have the blob. Nobody prepares it again during the task.
+/// How long the blob may be missing from all caches. It is not prepared again during the task.
 const MISSING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A download in progress.
@@ -50,14 +50,14 @@ impl BlobReader {
         Ok(None)
     }
 
-    async fn read(&mut self) -> Result<Bytes, Trouble> {
+    async fn read(&mut self) -> Result<Bytes, FetchError> {
         let range = self.position_bytes..self.size_bytes;
         let mut body = match self.body.take() {
             Some(body) => body,
             None => {
                 let body = self.sources.get("/raw", Some(range.clone()), None).await?;
                 if body.starts_at != range.start {
-                    return Err(Trouble::Refused { message: "it ignores ranges".to_owned() });
+                    return Err(FetchError::Refused { message: "it ignores ranges".to_owned() });
                 }
                 body
             }

@@ -23,60 +23,59 @@ const THREADS: u64 = 4;
 const ZERO_STEP_BYTES: u64 = 64 << 20;
 const ZERO_STEP_TIME: Duration = Duration::from_millis(50);
 
-/// What there is to do.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Job {
     /// Decode the slot's frame, check it, and write it unless it holds a partition table. `source`
-    /// is who sent it.
+    /// is the sender.
     Write { index: ChunkIndex, source: usize },
     /// Make a range of the disk zero.
     Zero { offset_bytes: u64, length_bytes: u64 },
     /// Read a chunk back and check it.
     Check { index: ChunkIndex },
-    /// Check the raw bytes in the slot, and write them if they are the chunk.
+    /// Check the raw bytes in the slot, and write them if they match the chunk's digest.
     Put { index: ChunkIndex },
 }
 
-/// What became of a job.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// The disk holds zeros where it should.
+    /// The range was zeroed.
     Zeroed,
     /// The disk holds the chunk.
     Written {
         index: ChunkIndex,
     },
-    /// The chunk is right, and to be written last.
+    /// The chunk is verified, and held back to be written last.
     Held {
         index: ChunkIndex,
         raw: AlignedBuffer,
     },
-    /// Nothing was written: the frame is not the chunk's.
+    /// The frame failed verification. Nothing was written.
     Refused {
         refused: ChunkRefused,
         source: usize,
     },
-    /// What the disk holds is the chunk.
+    /// The data on the disk matches the chunk.
     Right {
         index: ChunkIndex,
         bytes: u64,
     },
-    /// What the disk holds is something else, or cannot be read.
+    /// The data on the disk differs or is unreadable.
     Wrong,
     Failed(DiskError),
 }
 
-/// The threads, and how much they have to do.
+/// The writer threads and their job queue.
 #[derive(Debug)]
-pub(super) struct Crew {
+pub(super) struct WriterPool {
     jobs: mpsc::Sender<(Slot, Job)>,
     reports: mpsc::Receiver<Outcome>,
     threads: JoinSet<Result<(), TaskError>>,
     under_way: usize,
 }
 
-impl Crew {
-    /// Threads that write chunks of `manifest` to `disk`, and tell `meter` how many bytes are right.
+impl WriterPool {
+    /// Starts threads that write chunks of `manifest` to `disk`, and report verified bytes to
+    /// `meter`.
     pub(super) fn start(
         disk: &Arc<OpenDisk>,
         manifest: &Arc<Manifest>,
@@ -101,14 +100,13 @@ impl Crew {
         self.under_way > 0
     }
 
-    /// Hands in a job.
     pub(super) async fn submit(&mut self, slot: Slot, job: Job) -> Result<(), TaskError> {
         self.under_way += 1;
-        // There is room for as many jobs as slots; it fails when the threads are gone.
+        // The queue has room for one job per slot. Sending fails only if the threads have exited.
         self.jobs.send((slot, job)).await.map_err(|_| gone("its queue is closed"))
     }
 
-    /// The outcome of one job; none when no job is left. May be dropped half way.
+    /// The next outcome, or `None` if no job is pending. Cancel-safe.
     pub(super) async fn outcome(&mut self) -> Result<Option<Outcome>, TaskError> {
         if !self.is_busy() {
             return Ok(None);
@@ -119,7 +117,7 @@ impl Crew {
                 self.under_way -= 1;
                 Ok(Some(outcome))
             }
-            // No thread ends before the queue is closed, unless something is wrong with it.
+            // A thread exits before the queue closes only if it has failed.
             ended = self.threads.join_next() => match ended {
                 Some(Ok(Err(error))) => Err(error),
                 Some(Err(abnormal)) => Err(gone(&abnormal.to_string())),
@@ -128,8 +126,8 @@ impl Crew {
         }
     }
 
-    /// Drops what is queued and waits until nothing is being written any more.
-    pub(super) async fn disband(mut self) {
+    /// Discards queued jobs and waits for writes in flight.
+    pub(super) async fn shut_down(mut self) {
         self.reports.close();
         drop(self.jobs);
         while self.threads.join_next().await.is_some() {}
@@ -169,7 +167,7 @@ impl Worker {
         queue: &Mutex<mpsc::Receiver<(Slot, Job)>>,
         reports: &mpsc::Sender<Outcome>,
     ) -> Result<(), TaskError> {
-        // Nobody listens once the task is over: what is still queued is not done then.
+        // `reports` closes when the task ends. Queued jobs are then skipped.
         while !reports.is_closed()
             && let Some((slot, job)) = next_of(queue)
             && !reports.is_closed()

@@ -1,6 +1,6 @@
-//! Writing an image of another format than raw from its origin, when no image cache prepares it. Nothing of it is kept but
-//! some MiB: it is read twice, first from beginning to end, to see that its digest is right, and then where decoding
-//! asks for it.
+//! Writes a non-raw image directly from its origin, without an image cache. Only a few MiB are
+//! buffered, so the image is read twice: sequentially to verify its digest, then by ranges to
+//! decode it.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,10 +20,9 @@ use super::without_tables;
 use crate::disk::AlignedBuffer;
 use crate::task::{Meter, TaskError, blocking};
 
-/// Chunks without data that are zeroed in one operation, at the most.
+/// The maximum number of empty chunks zeroed in one operation.
 const ZERO_RUN_CHUNKS: u64 = 64;
 
-/// Where an image is, and what it is.
 pub(super) struct Origin<'a> {
     pub(super) url: &'a str,
     pub(super) download: Download,
@@ -81,7 +80,7 @@ struct Image {
 impl Image {
     fn open(url: String, format: DiskFormat, ranges: RangedImage) -> Result<Self, TaskError> {
         let ranges = Arc::new(ranges);
-        // What is larger than its place is refused later, in words of its own.
+        // An oversized image is rejected later, with a more specific error.
         match Disk::open(format, Arc::clone(&ranges), u64::MAX) {
             Ok(disk) => Ok(Self { url, ranges, disk }),
             Err(error) => Err(unreadable(&url, &ranges, error)),
@@ -92,7 +91,7 @@ impl Image {
         self.disk.virtual_bytes()
     }
 
-    /// Reads what a guest would; answers whether there is anything but zeros.
+    /// Reads guest bytes. Returns `false` for a range known to be zero.
     fn read(&self, offset_bytes: u64, into: &mut [u8]) -> Result<bool, TaskError> {
         let read = self.disk.read(offset_bytes, into);
         match read.map_err(|error| unreadable(&self.url, &self.ranges, error))? {
@@ -105,7 +104,7 @@ impl Image {
     }
 }
 
-/// Why an image cannot be read: its origin is to blame, or itself.
+/// Attributes a read error to the origin or to the image itself.
 fn unreadable(url: &str, ranges: &RangedImage, error: DiskError) -> TaskError {
     let itself = || TaskError::ImageUnreadable { url: url.to_owned(), error };
     ranges.failure().unwrap_or_else(itself)
@@ -119,7 +118,7 @@ struct Writing {
 }
 
 impl Writing {
-    /// Writes everything, the first and the last chunk, which hold partition tables, at the end.
+    /// Writes the image. The first and last chunks hold partition tables and are written last.
     fn all(&self, first: &AlignedBuffer) -> Result<(), TaskError> {
         let disk = self.target.place();
         let chunk = CHUNK_BYTES as u64;
@@ -151,7 +150,7 @@ impl Writing {
         self.write_last(&first[..image_bytes.min(chunk) as usize], 0)
     }
 
-    /// Writes what may hold a partition table.
+    /// Writes a chunk that may hold a partition table.
     fn write_last(&self, bytes: &[u8], offset_bytes: u64) -> Result<(), TaskError> {
         let disk = self.target.place();
         disk.write_at(bytes, offset_bytes)?;

@@ -1,5 +1,5 @@
-//! Fetches chunks of a pack from all servers that have it, at once. Each takes the next piece of the work when it is done with
-//! its last one, so a server that is slow, or gone, delays nothing but the piece that it had begun.
+//! Fetches a pack's chunks from all servers in parallel. Each server's task takes a new piece after
+//! finishing the last, so a slow or dead server delays only its current piece.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,19 +12,21 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::plan::{self, ChunkSet};
-use super::server::{HttpClient, Trouble};
+use super::server::{FetchError, HttpClient};
 use super::slots::{SLOTS, Slot, Slots};
-use super::source::{MISSING_PACK_PATIENCE, PAUSE_FIRST, PAUSE_LONGEST, REFUSAL_PATIENCE, told};
+use super::source::{
+    MISSING_PACK_PATIENCE, PAUSE_FIRST, PAUSE_LONGEST, REFUSAL_PATIENCE, urls_changed,
+};
 use super::work::{Piece, Work};
 use crate::task::TaskError;
 
-/// What is fetched, by whom.
+/// A parallel download of a pack.
 pub(super) struct Fetch {
     shared: Shared,
     urls: watch::Receiver<Vec<String>>,
-    /// All servers that were told of, by their numbers.
+    /// The URLs of all known servers, by server number.
     servers: Vec<String>,
-    /// One for each server that may still be of use; ends with why it is not.
+    /// One task per usable server. Each returns the error that made its server unusable.
     fetching: JoinSet<TaskError>,
     arrived: mpsc::Receiver<Arrived>,
 }
@@ -37,7 +39,7 @@ pub(super) struct Arrived {
     pub(super) server: usize,
 }
 
-/// What all servers' tasks work with.
+/// State shared by the servers' tasks.
 #[derive(Clone)]
 struct Shared {
     client: HttpClient,
@@ -73,7 +75,7 @@ impl Fetch {
         fetch
     }
 
-    /// How many servers there are, or were.
+    /// Includes servers that have failed.
     pub(super) fn server_count(&self) -> usize {
         self.servers.len()
     }
@@ -83,12 +85,12 @@ impl Fetch {
         self.servers.get(server).map_or("", String::as_str)
     }
 
-    /// The next frame, whatever it takes. An error when no server can be of use any more. May be dropped half way.
+    /// The next frame, retrying as needed. Fails when no usable server is left. Cancel-safe.
     pub(super) async fn next(&mut self) -> Result<Arrived, TaskError> {
         loop {
             tokio::select! {
                 Some(arrived) = self.arrived.recv() => return Ok(arrived),
-                () = told(&mut self.urls) => self.add_servers(),
+                () = urls_changed(&mut self.urls) => self.add_servers(),
                 Some(ended) = self.fetching.join_next() => {
                     let error = ended.unwrap_or_else(|abnormal| TaskError::Internal {
                         message: format!("fetching ended: {abnormal}"),
@@ -111,13 +113,13 @@ impl Fetch {
         !self.shared.present.contains(index)
     }
 
-    /// Has a chunk fetched once more, which arrived damaged, if possible from another server.
+    /// Requeues a corrupt chunk, preferably for another server.
     pub(super) fn again(&self, ChunkIndex(index): ChunkIndex, server: usize) {
         let piece = Piece { chunks: index..index + 1, last_asked: Some(server) };
         self.shared.work.add(piece);
     }
 
-    /// Asks those servers too that were told of since.
+    /// Starts tasks for newly announced servers.
     fn add_servers(&mut self) {
         let urls = self.urls.borrow_and_update().clone();
         self.shared.work.share_among(urls.len());
@@ -137,7 +139,7 @@ impl Fetch {
     }
 }
 
-/// One server, and what it is asked for.
+/// The download state of one server.
 struct Server {
     number: usize,
     url: String,
@@ -147,7 +149,7 @@ struct Server {
 }
 
 impl Server {
-    /// Fetches piece after piece. Ends when the server can be of no use any more, and says why.
+    /// Fetches pieces until the server fails permanently, and returns that error.
     async fn fetch(mut self) -> TaskError {
         let work = Arc::clone(&self.shared.work);
         loop {
@@ -161,8 +163,8 @@ impl Server {
         }
     }
 
-    /// Fetches a piece, and takes from `missing` what it handed on.
-    async fn stream(&mut self, missing: &mut Range<u64>) -> Result<(), Trouble> {
+    /// Fetches a piece, removing delivered chunks from `missing`.
+    async fn stream(&mut self, missing: &mut Range<u64>) -> Result<(), FetchError> {
         let manifest = Arc::clone(&self.shared.manifest);
         let pack_offset = |index| {
             let chunk = manifest.chunk(ChunkIndex(index));
@@ -173,14 +175,15 @@ impl Server {
         let mut body = self.shared.client.get(&url, Some(start..end), None).await?;
         if body.starts_at != start {
             let message = format!("it sent byte {} where {start} was requested", body.starts_at);
-            return Err(Trouble::Refused { message });
+            return Err(FetchError::Refused { message });
         }
         for chunk in plan::chunks(&manifest, missing.clone()) {
             if plan::is_wanted(&chunk, &self.shared.present) {
                 let mut slot = self.shared.slots.take().await;
                 body.read(chunk.frame_bytes, &mut slot.frame).await?;
                 let arrived = Arrived { slot, index: chunk.index, server: self.number };
-                // Fails when nobody wants it any more; this task is about to be stopped.
+                // Fails only if the receiver is gone, in which case this task is about to be
+                // aborted.
                 self.shared.arrived.send(arrived).await.ok();
                 self.backoff.reset();
                 self.shared.client.meter.end_retry(&self.url);
@@ -193,23 +196,25 @@ impl Server {
         Ok(())
     }
 
-    /// Waits until it is worth asking the server again. An error when it never is.
-    async fn recover(&mut self, trouble: Trouble) -> Result<(), TaskError> {
+    /// Backs off before a retry, or returns the error if it is permanent.
+    async fn recover(&mut self, trouble: FetchError) -> Result<(), TaskError> {
         let url = masked(&self.url);
         let mut pause = self.backoff.next_delay();
         let patience = match trouble {
-            Trouble::Missing { .. } => MISSING_PACK_PATIENCE,
+            FetchError::Missing { .. } => MISSING_PACK_PATIENCE,
             _ => REFUSAL_PATIENCE,
         };
         match trouble {
-            Trouble::Task(error) => return Err(error),
-            Trouble::Corrupt { message } => return Err(TaskError::SourceCorrupt { url, message }),
-            Trouble::Passing { message, retry_after } => {
+            FetchError::Task(error) => return Err(error),
+            FetchError::Corrupt { message } => {
+                return Err(TaskError::SourceCorrupt { url, message });
+            }
+            FetchError::Transient { message, retry_after } => {
                 self.shared.client.meter.note_retry(&self.url, &message);
                 self.refused_since = None;
                 pause = pause.max(retry_after.min(PAUSE_LONGEST));
             }
-            Trouble::Missing { message } | Trouble::Refused { message } => {
+            FetchError::Missing { message } | FetchError::Refused { message } => {
                 self.shared.client.meter.note_retry(&self.url, &message);
                 let since = *self.refused_since.get_or_insert_with(Instant::now);
                 if since.elapsed() > patience {

@@ -1,8 +1,8 @@
-//! Writing an image to the root device.
+//! Writes an image to the root device.
 //!
-//! Whatever its source, the order is the same: nothing is touched before the image is known to fit,
-//! then old partition tables go, then the image is written except for what holds its own tables,
-//! and these last. A disk that was left half way has no table by which a machine would boot it.
+//! Every source follows the same order: check that the image fits, wipe the old partition tables,
+//! write the image's body, and write its tables last. A partly written disk therefore has no table
+//! and does not boot.
 
 mod blob;
 mod crew;
@@ -162,7 +162,7 @@ async fn write_pack(
         let client = client.clone();
         let mut writer = PackWriter::new(place, manifest, start, client, urls, Arc::clone(meter));
         let mut outcome = unless_stopped(stop, Box::pin(writer.write(resume, &relay))).await;
-        // Not to be stopped: the thread that writes the tables would go on while they are wiped.
+        // Not cancellable: the thread that writes the tables would race with their wiping.
         if outcome.is_ok() {
             outcome = writer.write_held(!target.is_staging()).await;
         }
@@ -178,8 +178,8 @@ async fn write_pack(
     without_tables(target, image_bytes, write).await
 }
 
-/// Writes an image to a disk that has no partition table to boot by before, and none after if it fails.
-/// Every check that can refuse the image comes before this.
+/// Wipes the partition tables before `write`, and again if it fails. All checks that can reject the
+/// image must run before this.
 async fn without_tables(
     target: &Arc<Target>,
     image_bytes: u64,

@@ -1,5 +1,5 @@
-//! Writing a prepared image: only what is not zero travels, and nothing is written before it is
-//! known to be right. Whatever source fails, the work goes on at the first chunk that is missing.
+//! Writes a prepared image. Only non-zero chunks are downloaded, and each is verified before it is
+//! written. After a source fails, the download resumes at the first missing chunk.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,12 +11,12 @@ use bessemer_image::pack::{
 };
 use bessemer_image::permit::masked;
 
-use super::crew::{Crew, Job, Outcome};
+use super::crew::{Job, Outcome, WriterPool};
 use super::fetch::{Arrived, Fetch};
 use super::moved::{self, Moved};
 use super::plan::{self, ChunkSet};
 use super::relay::{Caches, Relay, RelayLink};
-use super::server::{HttpClient, Trouble};
+use super::server::{FetchError, HttpClient};
 use super::slots::{Slot, Slots};
 use super::source::{MISSING_PACK_PATIENCE, Sources};
 use super::supply::Supply;
@@ -26,38 +26,38 @@ use tokio::sync::watch;
 use crate::disk::{AlignedBuffer, OpenDisk};
 use crate::task::{Meter, TaskError, blocking};
 
-/// How often a chunk (or the manifest) may arrive damaged from each source. Once is an accident on
-/// the way; the cache checks what it reads and mends it, so more than a few times is beyond help.
+/// How often a chunk or the manifest may arrive corrupt per source. One failure can be a transfer
+/// error. The cache verifies and repairs its own data, so repeated failures are permanent.
 const REFUSALS_PER_SOURCE: u32 = 5;
 
-/// Chunks that are looked at, all over the disk, to learn whether it holds much of the image: an
-/// earlier version was there before, or this one. Read in a fraction of a second.
+/// The number of chunks sampled across the disk to detect this image or an earlier version. Reading
+/// them takes a fraction of a second.
 const SAMPLES: usize = 32;
 
-/// How many wrong chunks in a row end the reading back behind the last sample that was right. An
-/// earlier attempt wrote piece after piece, and had one under way at each image cache: what follows
-/// more wrong ones than that was not reached.
+/// Past the last matching sample, this many consecutive mismatches end the read-back. An earlier
+/// attempt wrote pieces in order, with one in flight per image cache, so it cannot have left a
+/// longer gap.
 const WRONG_IN_A_ROW: u32 = 4 * PIECE_CHUNKS as u32;
 
 /// Jobs that zero the disk at once while frames arrive. The other threads stay free for those.
 const ZERO_JOBS_MAX: usize = 2;
 
-/// Why what a source sent whole is not taken.
-enum Unfit {
-    /// Damaged, perhaps on the way: it is fetched again, unless that was tried often enough.
+/// The reason for rejecting a complete response.
+enum CheckError {
+    /// Possibly corrupted in transit. Retried up to a limit.
     Damaged(TaskError),
-    /// No source can have anything better.
+    /// Permanent: every source would return the same.
     Wrong(TaskError),
 }
 
-/// Fetches what the sources have at `path`, `length` bytes, until `check` takes it. `check` is also told whose it is, and how
-/// often it was fetched.
+/// Fetches `length` bytes of `path` until `check` accepts them. `check` also receives the source's
+/// URL and the attempt count.
 async fn fetch_checked<T>(
     sources: &mut Sources,
     path: &str,
     range: Option<Range<u64>>,
     length: usize,
-    mut check: impl FnMut(Vec<u8>, &str, u32) -> Result<T, Unfit>,
+    mut check: impl FnMut(Vec<u8>, &str, u32) -> Result<T, CheckError>,
 ) -> Result<T, TaskError> {
     let mut times = 0;
     loop {
@@ -73,10 +73,12 @@ async fn fetch_checked<T>(
                 let is_last = times >= REFUSALS_PER_SOURCE * sources.count() as u32;
                 match check(bytes, sources.url(sources.current()), times) {
                     Ok(checked) => return Ok(checked),
-                    Err(Unfit::Damaged(error)) if !is_last => {
-                        Trouble::passing(masked(&error.to_string()))
+                    Err(CheckError::Damaged(error)) if !is_last => {
+                        FetchError::transient(masked(&error.to_string()))
                     }
-                    Err(Unfit::Damaged(error) | Unfit::Wrong(error)) => return Err(error),
+                    Err(CheckError::Damaged(error) | CheckError::Wrong(error)) => {
+                        return Err(error);
+                    }
                 }
             }
         };
@@ -98,17 +100,17 @@ pub(super) async fn fetch_manifest(
         };
         match Manifest::parse(encoded, Some(digest)) {
             Ok(manifest) if manifest.raw_bytes() == raw_bytes => Ok(manifest),
-            // The task's two statements about the image contradict each other.
+            // The task's digest and size contradict each other.
             Ok(manifest) => {
                 let problem = format!("differs from the manifest's {}", manifest.raw_bytes());
                 let stated = raw_bytes.to_string();
-                Err(Unfit::Wrong(TaskError::invalid("raw_size_bytes", stated, problem)))
+                Err(CheckError::Wrong(TaskError::invalid("raw_size_bytes", stated, problem)))
             }
             Err(invalid @ InvalidManifest::WrongDigest { .. }) => {
-                Err(Unfit::Damaged(corrupt(invalid)))
+                Err(CheckError::Damaged(corrupt(invalid)))
             }
-            // The right bytes, and no manifest.
-            Err(invalid) => Err(Unfit::Wrong(corrupt(invalid))),
+            // The digest matches, but the content is not a valid manifest.
+            Err(invalid) => Err(CheckError::Wrong(corrupt(invalid))),
         }
     };
     fetch_checked(sources, "/manifest", None, length, check).await
@@ -131,41 +133,41 @@ pub(super) async fn fetch_chunk(
             Ok(_) => Ok(raw),
             Err(refused) => {
                 let url = url.to_owned();
-                Err(Unfit::Damaged(TaskError::ChunkRefused { url, times, refused }))
+                Err(CheckError::Damaged(TaskError::ChunkRefused { url, times, refused }))
             }
         }
     };
     fetch_checked(sources, "/pack", Some(range), chunk.frame_bytes, check).await
 }
 
-/// A prepared image on its way to a disk.
+/// Writes a prepared image to a disk.
 pub(super) struct PackWriter {
     disk: Arc<OpenDisk>,
     manifest: Arc<Manifest>,
     client: HttpClient,
     urls: watch::Receiver<Vec<String>>,
     meter: Arc<Meter>,
-    crew: Crew,
+    writers: WriterPool,
     slots: Slots,
     /// Kept after the last frame, to serve the child while the tables are written.
     relay: Option<Box<Relay>>,
-    /// Not to be fetched: the first chunk, and those found right on the disk, with the last of these.
+    /// Chunks that need no download: the first, and those verified on the disk.
     present: ChunkSet,
     last_present: Option<ChunkIndex>,
-    /// Chunks that are still to arrive whole.
+    /// The number of chunks still to be received.
     missing: u64,
     zero_jobs: usize,
-    /// How often each arrived damaged.
+    /// The number of corrupt deliveries per chunk.
     refusals: BTreeMap<ChunkIndex, u32>,
     wrong_in_a_row: u32,
-    /// The chunks with partition tables, as far as they have arrived. The first one has.
+    /// The partition table chunks received so far. The first is available from the start.
     held: BTreeMap<ChunkIndex, AlignedBuffer>,
     pub(super) refused_chunks: u64,
     pub(super) resumed_bytes: u64,
 }
 
 impl PackWriter {
-    /// `start` is the image's first chunk, which was looked at before.
+    /// `start` is the image's first chunk, which the caller has already inspected.
     pub(super) fn new(
         disk: Arc<OpenDisk>,
         manifest: Arc<Manifest>,
@@ -176,13 +178,13 @@ impl PackWriter {
     ) -> Self {
         let mut present = ChunkSet::new(manifest.chunk_count());
         let mut held = BTreeMap::new();
-        // One that is zero is zeroed like all others.
+        // A zero first chunk needs no special handling.
         if let Some(first) = manifest.chunk(ChunkIndex(0)).filter(|chunk| !chunk.is_zero) {
             present.insert(first.index);
             held.insert(first.index, start);
         }
         Self {
-            crew: Crew::start(&disk, &manifest, &meter),
+            writers: WriterPool::start(&disk, &manifest, &meter),
             present,
             last_present: None,
             disk,
@@ -202,8 +204,8 @@ impl PackWriter {
         }
     }
 
-    /// Writes the image, except for what the disk holds already: of an earlier attempt, or of an
-    /// image that was there before; and except for partition tables, see [`Self::write_held`].
+    /// Writes the image, skipping data already on the disk from an earlier attempt or image.
+    /// Partition tables are left to [`Self::write_held`].
     pub(super) async fn write(&mut self, resume: bool, link: &RelayLink) -> Result<(), TaskError> {
         self.look_at_samples().await?;
         if resume || self.last_present.is_some() {
@@ -213,7 +215,7 @@ impl PackWriter {
         self.write_missing(link).await
     }
 
-    /// Fetches and writes what is not present, and zeroes what is to be zero, until all of it is done.
+    /// Downloads and writes the missing chunks, and zeroes the zero chunks.
     async fn write_missing(&mut self, link: &RelayLink) -> Result<(), TaskError> {
         let manifest = Arc::clone(&self.manifest);
         let present = self.present.clone();
@@ -230,17 +232,17 @@ impl PackWriter {
         };
         let slots = self.slots.clone();
         let mut zeros = plan::zero_runs(&manifest).peekable();
-        while self.missing > 0 || zeros.peek().is_some() || self.crew.is_busy() {
+        while self.missing > 0 || zeros.peek().is_some() || self.writers.is_busy() {
             let may_zero = self.missing == 0 || self.zero_jobs < ZERO_JOBS_MAX;
             tokio::select! {
-                outcome = self.crew.outcome(), if self.crew.is_busy() => {
+                outcome = self.writers.outcome(), if self.writers.is_busy() => {
                     if let Some(outcome) = outcome? {
                         self.settle(outcome, Some(&mut fetch))?;
                     }
                 }
                 arrived = fetch.next(), if self.missing > 0 => {
                     let Arrived { slot, index, server } = arrived?;
-                    self.crew.submit(slot, Job::Write { index, source: server }).await?;
+                    self.writers.submit(slot, Job::Write { index, source: server }).await?;
                 }
                 slot = slots.take(), if may_zero && zeros.peek().is_some() => {
                     if let Some(run) = zeros.next() {
@@ -253,28 +255,28 @@ impl PackWriter {
         Ok(())
     }
 
-    /// Stops, and waits until nothing is being written any more.
+    /// Stops, and waits for writes in flight.
     pub(super) async fn end(self) {
-        self.crew.disband().await;
+        self.writers.shut_down().await;
         if let Some(relay) = self.relay {
             relay.finish().await;
         }
     }
 
-    /// Reads a few chunks back, as far apart as they can be.
+    /// Reads back a few evenly spaced chunks.
     async fn look_at_samples(&mut self) -> Result<(), TaskError> {
         let manifest = Arc::clone(&self.manifest);
         let step = plan::readable(&manifest).count().div_ceil(SAMPLES).max(1);
         for chunk in plan::readable(&manifest).step_by(step) {
             let slot = self.slot().await?;
-            self.crew.submit(slot, Job::Check { index: chunk.index }).await?;
+            self.writers.submit(slot, Job::Check { index: chunk.index }).await?;
         }
         self.settle_all().await?;
         self.wrong_in_a_row = 0;
         Ok(())
     }
 
-    /// Reads back what may be there. Nothing of it is trusted.
+    /// Reads back and verifies chunks that may already be on the disk.
     async fn find_present(&mut self) -> Result<(), TaskError> {
         let manifest = Arc::clone(&self.manifest);
         for chunk in plan::readable(&manifest) {
@@ -285,12 +287,12 @@ impl PackWriter {
             if self.wrong_in_a_row >= WRONG_IN_A_ROW && Some(chunk.index) > self.last_present {
                 break;
             }
-            self.crew.submit(slot, Job::Check { index: chunk.index }).await?;
+            self.writers.submit(slot, Job::Check { index: chunk.index }).await?;
         }
         self.settle_all().await
     }
 
-    /// Puts chunks together from blocks that the disk holds at other places.
+    /// Assembles chunks from blocks that the disk holds at other offsets.
     async fn write_moved(&mut self) -> Result<(), TaskError> {
         let missing = plan::readable(&self.manifest)
             .filter(|chunk| !self.present.contains(chunk.index))
@@ -303,13 +305,13 @@ impl PackWriter {
         loop {
             let mut slot = self.slot().await?;
             let Some(index) = moved.next(&mut slot.frame).await? else { break };
-            self.crew.submit(slot, Job::Put { index }).await?;
+            self.writers.submit(slot, Job::Put { index }).await?;
         }
         self.settle_all().await
     }
 
-    /// Writes what was held back, once all else is on the disk: the first chunk last, each when all before it is durable.
-    /// Dropped half way, it goes on. Without `with_tables` it only flushes.
+    /// Writes the held-back chunks, the first chunk last, flushing before each. The write continues
+    /// if the future is dropped. Without `with_tables` it only flushes.
     pub(super) async fn write_held(&mut self, with_tables: bool) -> Result<(), TaskError> {
         self.held.retain(|_, _| with_tables);
         let (held, disk) = (std::mem::take(&mut self.held), Arc::clone(&self.disk));
@@ -331,29 +333,29 @@ impl PackWriter {
         let end_bytes = ChunkIndex(run.end).raw_offset_bytes().min(self.manifest.raw_bytes());
         self.zero_jobs += 1;
         let job = Job::Zero { offset_bytes, length_bytes: end_bytes - offset_bytes };
-        self.crew.submit(slot, job).await
+        self.writers.submit(slot, job).await
     }
 
-    /// A free slot, as soon as there is one. Nothing is fetched meanwhile.
+    /// Waits for a free slot, without fetching.
     async fn slot(&mut self) -> Result<Slot, TaskError> {
         loop {
             if let Some(slot) = self.slots.try_take() {
                 return Ok(slot);
             }
-            if let Some(outcome) = self.crew.outcome().await? {
+            if let Some(outcome) = self.writers.outcome().await? {
                 self.settle(outcome, None)?;
             }
         }
     }
 
     async fn settle_all(&mut self) -> Result<(), TaskError> {
-        while let Some(outcome) = self.crew.outcome().await? {
+        while let Some(outcome) = self.writers.outcome().await? {
             self.settle(outcome, None)?;
         }
         Ok(())
     }
 
-    /// Takes note of how a job ended.
+    /// Records a job's outcome.
     fn settle(&mut self, outcome: Outcome, fetch: Option<&mut Supply>) -> Result<(), TaskError> {
         match outcome {
             Outcome::Zeroed => self.zero_jobs -= 1,
@@ -385,7 +387,7 @@ impl PackWriter {
         self.present.insert(index);
     }
 
-    /// Has a damaged chunk fetched again, unless that was tried often enough.
+    /// Refetches a corrupt chunk, up to the retry limit.
     fn refuse(
         &mut self,
         refused: ChunkRefused,

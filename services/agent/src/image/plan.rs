@@ -1,13 +1,12 @@
-//! What has to be done to a disk for it to hold an image: which chunks are fetched, in which
-//! requests, and which are zeroed.
+//! Plans a write: the chunks to fetch, their grouping into requests, and the chunks to zero.
 
 use std::iter;
 use std::ops::Range;
 
 use bessemer_image::pack::{Chunk, ChunkIndex, Manifest};
 
-/// A gap in the pack that is shorter than this, in bytes, is read over: on a network of 1 Gbit/s and
-/// 0.2 ms, more bytes than this pass while another request finds its way.
+/// Shorter gaps in the pack are downloaded and discarded. At 1 Gbit/s and 0.2 ms latency, that is
+/// faster than another request.
 const REQUEST_COST_BYTES: u64 = 16 << 10;
 
 /// The zero chunks in one job. Several jobs run at once, for a disk that has to write zeros.
@@ -58,8 +57,8 @@ pub(super) fn holds_table(manifest: &Manifest, ChunkIndex(index): ChunkIndex) ->
     index == 0 || index + 1 == manifest.chunk_count()
 }
 
-/// The chunks that are worth looking for on the disk. Those with partition tables are not: what is
-/// there now must go.
+/// The chunks to search for on the disk. Excludes those with partition tables, which are always
+/// wiped.
 pub(super) fn readable(manifest: &Manifest) -> impl Iterator<Item = Chunk> + '_ {
     manifest.chunks().filter(|chunk| !chunk.is_zero && !holds_table(manifest, chunk.index))
 }
@@ -74,8 +73,8 @@ pub(super) fn chunks(manifest: &Manifest, range: Range<u64>) -> impl Iterator<It
     manifest.chunks_from(ChunkIndex(range.start)).take_while(move |chunk| chunk.index.0 < range.end)
 }
 
-/// The requests that fetch what is wanted, each a range of chunks. It begins and ends
-/// with chunks that are wanted; those between them may not be.
+/// The chunk ranges to request. Each starts and ends with a wanted chunk, but may span unwanted
+/// ones.
 pub(super) fn requests<'a>(
     manifest: &'a Manifest,
     present: &'a ChunkSet,

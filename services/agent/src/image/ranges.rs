@@ -1,5 +1,5 @@
-//! An image at its origin as a file that is read at random, by ranges. What is read was verified before: the image's digest
-//! was found right while all of it passed, and each block is compared with what passed then.
+//! Random access to an image at its origin through range requests. A first pass verifies the
+//! image's digest and records block hashes, against which every later read is checked.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,24 +14,24 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::raw::{Download, Received};
-use super::server::{Body, Trouble};
+use super::server::{Body, FetchError};
 use super::source::Sources;
 use super::unless_stopped;
 use crate::task::{Meter, TaskError, blocking};
 
-/// What is compared at once, in bytes. Its hashes are 32 MiB for an image of a tebibyte.
+/// The unit of verification. The hashes of a 1 TiB image take 32 MiB.
 const BLOCK_BYTES: usize = 1 << 20;
 
-/// Blocks that are kept: some of tables, and those that are being read.
+/// The cache size, enough for some table blocks and the current data blocks.
 const BLOCKS_KEPT: usize = 12;
 
-/// Blocks that are passed over rather than asked for anew: a request costs more than what they take.
+/// Skipping up to this many blocks of a response is cheaper than a new request.
 const PASSED_OVER: u64 = 4;
 
-/// Blocks between the network and the hashes.
+/// The queue length between the download and the hashing thread.
 const BLOCKS_TO_HASH: usize = 4;
 
-/// What an image is made of, block by block.
+/// The block hashes of an image.
 pub(super) struct Blocks {
     hashes: Vec<Hash>,
     image_bytes: u64,
@@ -44,7 +44,7 @@ impl Blocks {
     }
 }
 
-/// Reads all of an image, once. Answers its digest, begun by `hasher`, and those of its blocks.
+/// Reads the whole image once. Returns its digest from `hasher`, and its block hashes.
 pub(super) async fn survey(
     download: &mut Download,
     hasher: Hasher,
@@ -68,7 +68,7 @@ pub(super) async fn survey(
     }
 }
 
-/// Passes on an image, block by block. Answers whether it was not begun anew.
+/// Forwards the image block by block. Returns `false` if the download restarted.
 async fn pass_all(
     download: &mut Download,
     blocks: &mpsc::Sender<Vec<u8>>,
@@ -85,7 +85,7 @@ async fn pass_all(
             }
         }
         rest_bytes -= length as u64;
-        // Fails when the thread is gone, which says why when it is joined.
+        // Fails if the thread has exited. Joining it yields the error.
         blocks.send(block).await.ok();
         meter.add_done(length as u64);
     }
@@ -112,16 +112,16 @@ pub(super) struct RangedImage {
 
 struct Reading {
     sources: Sources,
-    /// An answer, and which block comes next in it.
+    /// The open response and the index of its next block.
     body: Option<(Body, u64)>,
     /// The newest last.
     kept: VecDeque<(u64, Vec<u8>)>,
-    /// Why nothing can be read any more.
+    /// The error that ended reading.
     failure: Option<TaskError>,
 }
 
 impl RangedImage {
-    /// The image that `download` has passed. Must be called within the runtime.
+    /// Wraps a completed first pass. Must be called within the runtime.
     pub(super) fn new(download: Download, blocks: Blocks, stop: &CancellationToken) -> Self {
         let (sources, validator) = download.into_parts();
         let reading = Reading { sources, body: None, kept: VecDeque::new(), failure: None };
@@ -138,12 +138,12 @@ impl RangedImage {
         self.reading.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Why reading failed, if the network or the origin is to blame.
+    /// Takes the error if the network or the origin caused the failure.
     pub(super) fn failure(&self) -> Option<TaskError> {
         self.lock().failure.take()
     }
 
-    /// Fetches a block, whatever it takes.
+    /// Fetches a block, retrying as needed.
     async fn fetch(&self, reading: &mut Reading, block: u64) -> Result<Vec<u8>, TaskError> {
         loop {
             let trouble = match self.try_fetch(reading, block).await {
@@ -158,7 +158,7 @@ impl RangedImage {
         }
     }
 
-    async fn try_fetch(&self, reading: &mut Reading, block: u64) -> Result<Vec<u8>, Trouble> {
+    async fn try_fetch(&self, reading: &mut Reading, block: u64) -> Result<Vec<u8>, FetchError> {
         let behind = |next: u64| block.checked_sub(next).filter(|blocks| *blocks <= PASSED_OVER);
         let (mut body, mut next) = match reading.body.take() {
             Some((body, next)) if behind(next).is_some() => (body, next),
@@ -176,13 +176,13 @@ impl RangedImage {
             let offset_bytes = block * BLOCK_BYTES as u64;
             let message =
                 format!("its content at byte {offset_bytes} has changed since it was verified");
-            return Err(Trouble::Refused { message });
+            return Err(FetchError::Refused { message });
         }
         Ok(bytes)
     }
 
-    /// Asks for everything from a block on: what follows is most often wanted next.
-    async fn open(&self, sources: &Sources, block: u64) -> Result<Body, Trouble> {
+    /// Requests an open-ended range, because most reads are sequential.
+    async fn open(&self, sources: &Sources, block: u64) -> Result<Body, FetchError> {
         let start = block * BLOCK_BYTES as u64;
         let body = sources.get("", Some(start..u64::MAX), self.validator.as_ref()).await?;
         if body.starts_at == start {
@@ -190,7 +190,7 @@ impl RangedImage {
         }
         let message =
             "it does not serve ranges, or has another image now; use image_download_source `local`";
-        Err(Trouble::Refused { message: message.to_owned() })
+        Err(FetchError::Refused { message: message.to_owned() })
     }
 }
 

@@ -1,6 +1,6 @@
-//! Writing an image from its origin. Of a raw one only the whole can be checked, so its first and last
-//! chunk, which hold the partition tables, are held back until the digest is known to be right. Images of other formats
-//! are decoded.
+//! Writing an image from its origin. A raw image can only be verified as a whole, so its first and
+//! last chunk, which hold the partition tables, are held back until the digest is verified. Images
+//! of other formats are decoded.
 //!
 //! Three stages overlap: receiving, hashing, writing. The hash is the slowest and has a thread of
 //! its own.
@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::server::HttpClient;
-use super::server::{Body, Trouble};
+use super::server::{Body, FetchError};
 use super::source::{ORIGIN_OUTAGE_TIMEOUT, REFUSAL_PATIENCE, Sources};
 use super::target::Target;
 use super::view::ImageView;
@@ -27,11 +27,10 @@ use super::{decoded, unless_stopped, without_tables};
 use crate::disk::{AlignedBuffer, OpenDisk};
 use crate::task::{Meter, TaskError, blocking};
 
-/// Buffers of a chunk each that go round between the stages: two for each stage, so that none waits
-/// for another's current one, and the two that are held back.
+/// The pool of chunk buffers: two per stage for double buffering, and two for the held-back chunks.
 const BUFFERS: usize = 8;
 
-/// Downloads the image, writes it, and completes it if it is the right one.
+/// Downloads and writes the image. Its partition tables are written only if the digest matches.
 pub(super) async fn write(
     target: &Arc<Target>,
     source: &RawSource,
@@ -69,7 +68,7 @@ pub(super) async fn write(
     .await
 }
 
-/// The format that the image is said to have.
+/// The image's declared format.
 fn declared(source: &RawSource) -> Result<Option<DiskFormat>, TaskError> {
     let name = &source.disk_format;
     let unknown = |error: UnknownDiskFormat| {
@@ -87,8 +86,8 @@ fn expected_digest(source: &RawSource) -> Result<Digest, TaskError> {
     })
 }
 
-/// Moves the image to the disk except for what is held back. Done, stopped or failed: when it
-/// returns, nothing is being written any more.
+/// Writes all but the held-back chunks. No write is in flight on return, even after cancellation or
+/// an error.
 async fn transfer(
     target: &Arc<Target>,
     download: &mut Download,
@@ -107,7 +106,7 @@ async fn transfer(
     }
 }
 
-/// Writes what was held back: the last chunk, and once that is durable the first.
+/// Writes the held-back chunks: the last, and once that is durable the first.
 fn complete(disk: &OpenDisk, held: &[Part], meter: &Meter) -> Result<(), TaskError> {
     disk.flush()?;
     for part in held.iter().rev() {
@@ -127,18 +126,18 @@ pub(super) struct Download {
     received_bytes: u64,
     /// The furthest that any attempt has come. Bytes that arrive again are no progress.
     received_bytes_max: u64,
-    /// What was looked at beforehand and is still to be passed on.
+    /// Peeked bytes that have not been consumed yet.
     peeked: Bytes,
 }
 
 pub(super) enum Received {
     Bytes(Bytes),
-    /// The origin cannot go on where it was cut off, or has another image now.
+    /// The origin cannot resume, or the image has changed.
     StartedOver,
 }
 
 impl Download {
-    /// Opens the download; also answers the image's length.
+    /// Opens the download; also returns the image's length.
     async fn begin(mut sources: Sources) -> Result<(Self, u64), TaskError> {
         loop {
             let trouble = match sources.get("", None, None).await {
@@ -158,7 +157,7 @@ impl Download {
                         };
                         return Ok((download, image_bytes));
                     }
-                    None => Trouble::Refused {
+                    None => FetchError::Refused {
                         message: "it does not report the image's size".to_owned(),
                     },
                 },
@@ -168,7 +167,7 @@ impl Download {
         }
     }
 
-    /// The image's first `wanted` bytes, or all of a shorter one; they are passed on again.
+    /// The image's first `wanted` bytes, or all of a shorter one, without consuming them.
     async fn peek(&mut self, wanted: usize) -> Result<Bytes, TaskError> {
         let wanted = self.image_bytes.min(wanted as u64) as usize;
         let mut start = Vec::with_capacity(wanted);
@@ -182,12 +181,11 @@ impl Download {
         Ok(self.peeked.clone())
     }
 
-    /// How long the image is.
     pub(super) fn image_bytes(&self) -> u64 {
         self.image_bytes
     }
 
-    /// Whom to ask for more of this image, and how they know which one is meant.
+    /// The sources and the validator, for further requests for the same image.
     pub(super) fn into_parts(self) -> (Sources, Option<HeaderValue>) {
         (self.sources, self.validator)
     }
@@ -224,8 +222,8 @@ impl Download {
         }
     }
 
-    /// Connects again; whether it goes on where it was.
-    async fn reconnect(&mut self) -> Result<bool, Trouble> {
+    /// Reconnects, and returns whether the download resumes at its position.
+    async fn reconnect(&mut self) -> Result<bool, FetchError> {
         let rest = (self.received_bytes > 0).then_some(self.received_bytes..u64::MAX);
         let validator = self.validator.as_ref().filter(|_| rest.is_some());
         let body = self.sources.get("", rest, validator).await?;
@@ -234,7 +232,7 @@ impl Download {
                 "the image had {} bytes and has {:?} now",
                 self.image_bytes, body.total_bytes
             );
-            return Err(Trouble::Corrupt { message });
+            return Err(FetchError::Corrupt { message });
         }
         let goes_on = body.starts_at == self.received_bytes;
         if !goes_on {
@@ -246,7 +244,7 @@ impl Download {
     }
 }
 
-/// A chunk of the image on its way.
+/// A chunk in the pipeline.
 struct Part {
     offset_bytes: u64,
     length: usize,
@@ -264,7 +262,7 @@ enum Fed {
     StartedOver,
 }
 
-/// The threads that hash and write, and the buffers that go round between them.
+/// The hashing and writing threads, and their buffer pool.
 struct Stages {
     parts: mpsc::Sender<Part>,
     free: mpsc::Receiver<AlignedBuffer>,
@@ -297,12 +295,12 @@ impl Stages {
         }
     }
 
-    /// Passes on what is downloaded.
+    /// Feeds the download into the pipeline.
     async fn feed(&mut self, download: &mut Download) -> Result<Fed, TaskError> {
         let mut offset_bytes = 0;
         while offset_bytes < download.image_bytes {
             let length = (download.image_bytes - offset_bytes).min(CHUNK_BYTES as u64) as usize;
-            // A thread that failed says why when it is joined.
+            // A failed thread returns its error when joined.
             let Some(mut buffer) = self.free.recv().await else { return Ok(Fed::Whole) };
             let mut filled = 0;
             while filled < length {
@@ -322,14 +320,14 @@ impl Stages {
         Ok(Fed::Whole)
     }
 
-    /// The digest of what was fed, and the chunks that were held back, in order.
+    /// The digest of the input, and the chunks that were held back, in order.
     async fn finish(self) -> Result<(Digest, Vec<Part>), TaskError> {
         drop(self.parts);
         let (digest, held) = tokio::join!(self.hashing, self.writing);
         let abnormal = |error: tokio::task::JoinError| TaskError::Internal {
             message: format!("a thread is gone: {error}"),
         };
-        // The writer's failure is the cause when both have one.
+        // If both failed, the writer's error is the root cause.
         let held = held.map_err(abnormal)??;
         Ok((digest.map_err(abnormal)??, held))
     }
@@ -366,7 +364,7 @@ fn write_parts(
         }
         target.place().write_at(part.bytes(), part.offset_bytes)?;
         meter.add_written(part.offset_bytes, part.length as u64);
-        // Nobody needs it once all is received.
+        // The buffer is not needed once the download is complete.
         free.blocking_send(part.buffer).ok();
     }
     Ok(held)

@@ -1,4 +1,4 @@
-//! One HTTP server that has an image: a request to it, and its answer as it arrives.
+//! HTTP requests to one image server, with streamed responses.
 
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
@@ -20,38 +20,38 @@ use crate::task::{Meter, TaskError};
 /// How long a server may take to accept a connection.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
-/// How long a server may be silent, before its answer and within it. It may have to heal a chunk.
+/// The idle timeout before and during a response. The server may have to repair a chunk.
 const IDLE_LIMIT: Duration = Duration::from_secs(30);
 
-/// Largest error body that is looked at, in bytes.
+/// Largest error body that is read, in bytes.
 const ERROR_BODY_LIMIT_BYTES: usize = 4096;
 
-/// Why a request, or the answer to it, came to nothing. The messages may be logged.
+/// A failed request or response. The messages are safe to log.
 #[derive(Debug)]
-pub(super) enum Trouble {
-    /// May be over soon: the server is down, healing, or the connection was cut.
-    Passing { message: String, retry_after: Duration },
-    /// The server does not have this.
+pub(super) enum FetchError {
+    /// The server is down or repairing a chunk, or the connection was lost.
+    Transient { message: String, retry_after: Duration },
+    /// The server does not have the resource.
     Missing { message: String },
-    /// The server says that we may not have this, or what makes no sense.
+    /// The server denied access or sent an invalid response.
     Refused { message: String },
-    /// The server has a damaged image that it cannot mend.
+    /// The server has a damaged image that it cannot repair.
     Corrupt { message: String },
     /// Not the source's fault; ends the task.
     Task(TaskError),
 }
 
-impl From<TaskError> for Trouble {
+impl From<TaskError> for FetchError {
     fn from(error: TaskError) -> Self {
         Self::Task(error)
     }
 }
 
-impl Trouble {
+impl FetchError {
     fn of_request(error: &reqwest::Error) -> Self {
         let message = masked(&chain(error));
         if !is_certificate_error(error) {
-            return Self::passing(message);
+            return Self::transient(message);
         }
         let message = format!(
             "{message}; check the machine's clock. For a server with a private certificate, use \
@@ -60,19 +60,19 @@ impl Trouble {
         Self::Refused { message }
     }
 
-    pub(super) fn passing(message: impl Into<String>) -> Self {
-        Self::Passing { message: message.into(), retry_after: Duration::ZERO }
+    pub(super) fn transient(message: impl Into<String>) -> Self {
+        Self::Transient { message: message.into(), retry_after: Duration::ZERO }
     }
 }
 
-/// The JSON that a cache sends when it cannot serve an image for good.
+/// The JSON body of a cache's permanent error.
 #[derive(Debug, Deserialize)]
-struct Verdict {
+struct ErrorBody {
     reason: String,
     message: String,
 }
 
-/// Asks servers. What they send is counted. Clones share the connections.
+/// An HTTP client that counts received bytes. Clones share the connections.
 #[derive(Debug, Clone)]
 pub(super) struct HttpClient {
     http: reqwest::Client,
@@ -80,7 +80,6 @@ pub(super) struct HttpClient {
 }
 
 impl HttpClient {
-    /// What servers send is counted by `meter`.
     pub(super) fn new(transport: &Transport, meter: &Arc<Meter>) -> Result<Self, TaskError> {
         Self::with_proxy(transport, &Proxy::default(), meter)
     }
@@ -96,15 +95,15 @@ impl HttpClient {
         Ok(Self { http, meter: Arc::clone(meter) })
     }
 
-    /// Asks for `url`: all of it, or from `range.start` on. With a `validator`, a server whose content has changed since
-    /// answers from the beginning.
+    /// Requests `url`, or a range of it. With a `validator`, a server whose content has changed
+    /// responds from the beginning.
     pub(super) async fn get(
         &self,
         url: &str,
         range: Option<Range<u64>>,
         validator: Option<&HeaderValue>,
-    ) -> Result<Body, Trouble> {
-        // A body that is encoded on the way has other lengths and offsets.
+    ) -> Result<Body, FetchError> {
+        // A content encoding would change lengths and offsets.
         let mut request = self.http.get(url).header(ACCEPT_ENCODING, "identity");
         if let Some(Range { start, end }) = range {
             let last = if end == u64::MAX { String::new() } else { (end - 1).to_string() };
@@ -115,8 +114,8 @@ impl HttpClient {
         }
         let response = tokio::time::timeout(IDLE_LIMIT, request.send())
             .await
-            .map_err(|_| Trouble::passing(format!("{} does not answer", masked(url))))?
-            .map_err(|error| Trouble::of_request(&error))?;
+            .map_err(|_| FetchError::transient(format!("{} does not answer", masked(url))))?
+            .map_err(|error| FetchError::of_request(&error))?;
         let (starts_at, total_bytes) = match response.status() {
             StatusCode::OK => (0, response.content_length()),
             StatusCode::PARTIAL_CONTENT => content_range(&response).ok_or_else(|| {
@@ -124,17 +123,17 @@ impl HttpClient {
                     "{} sent a partial response without a valid Content-Range",
                     masked(url)
                 );
-                Trouble::Refused { message }
+                FetchError::Refused { message }
             })?,
-            _ => return Err(trouble_of(url, response).await),
+            _ => return Err(response_error(url, response).await),
         };
         let meter = Arc::clone(&self.meter);
         Ok(Body { response, starts_at, total_bytes, rest: Bytes::new(), meter })
     }
 }
 
-/// A client for the cluster's own servers, which are believed as `transport` says, and for others, which are by the system's
-/// authorities.
+/// A client that verifies the cluster's servers with `transport`, and other servers with the
+/// system's CAs.
 pub(crate) fn http_client(transport: &Transport) -> ClientBuilder {
     let http = bessemer_runtime::http_client().connect_timeout(CONNECT_LIMIT).tcp_nodelay(true);
     match transport.http_client_beside(PUBLIC_AUTHORITIES.clone()).or_else(public_only) {
@@ -152,13 +151,13 @@ fn public_only() -> Option<ClientConfig> {
     client_with(PUBLIC_AUTHORITIES.clone()?).ok()
 }
 
-/// An answer, as it arrives.
+/// A streamed response body.
 #[derive(Debug)]
 pub(super) struct Body {
     response: Response,
-    /// Which byte of the whole it begins with.
+    /// The body's offset in the resource.
     pub(super) starts_at: u64,
-    /// Length of the whole, if the server said.
+    /// The resource's length, if the server reported it.
     pub(super) total_bytes: Option<u64>,
     rest: Bytes,
     meter: Arc<Meter>,
@@ -166,13 +165,13 @@ pub(super) struct Body {
 
 impl Body {
     /// The next bytes, at most `limit_bytes` and at least one.
-    pub(super) async fn next_part(&mut self, limit_bytes: usize) -> Result<Bytes, Trouble> {
+    pub(super) async fn next_part(&mut self, limit_bytes: usize) -> Result<Bytes, FetchError> {
         while self.rest.is_empty() {
             let part = tokio::time::timeout(IDLE_LIMIT, self.response.chunk())
                 .await
-                .map_err(|_| Trouble::passing("the server stopped sending"))?
-                .map_err(|error| Trouble::passing(chain(&error)))?
-                .ok_or_else(|| Trouble::passing("the body ended early"))?;
+                .map_err(|_| FetchError::transient("the server stopped sending"))?
+                .map_err(|error| FetchError::transient(chain(&error)))?
+                .ok_or_else(|| FetchError::transient("the body ended early"))?;
             self.meter.add_wire(part.len() as u64);
             self.rest = part;
         }
@@ -184,7 +183,7 @@ impl Body {
         &mut self,
         length_bytes: usize,
         into: &mut Vec<u8>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), FetchError> {
         into.clear();
         while into.len() < length_bytes {
             let part = self.next_part(length_bytes - into.len()).await?;
@@ -193,19 +192,19 @@ impl Body {
         Ok(())
     }
 
-    /// Passes over the next `length_bytes`.
-    pub(super) async fn skip(&mut self, mut length_bytes: usize) -> Result<(), Trouble> {
+    /// Discards the next `length_bytes`.
+    pub(super) async fn skip(&mut self, mut length_bytes: usize) -> Result<(), FetchError> {
         while length_bytes > 0 {
             length_bytes -= self.next_part(length_bytes).await?.remaining();
         }
         Ok(())
     }
 
-    /// What tells this content from another at the same URL: its entity tag or date.
+    /// The entity tag or modification date that identifies this version of the content.
     pub(super) fn validator(&self) -> Option<HeaderValue> {
         use reqwest::header::{ETAG, LAST_MODIFIED};
         let headers = self.response.headers();
-        // A weak tag may not be used to put parts together.
+        // A weak entity tag is not valid for range requests.
         let strong = |tag: &&HeaderValue| !tag.as_bytes().starts_with(b"W/");
         headers.get(ETAG).filter(strong).or_else(|| headers.get(LAST_MODIFIED)).cloned()
     }
@@ -219,8 +218,8 @@ fn content_range(response: &Response) -> Option<(u64, Option<u64>)> {
     Some((first.parse().ok()?, total.parse().ok()))
 }
 
-/// What an answer that is no success means.
-async fn trouble_of(url: &str, mut response: Response) -> Trouble {
+/// Classifies an error response.
+async fn response_error(url: &str, mut response: Response) -> FetchError {
     let status = response.status();
     let after = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
     let seconds: u64 = after.and_then(|value| value.parse().ok()).unwrap_or_default();
@@ -231,26 +230,26 @@ async fn trouble_of(url: &str, mut response: Response) -> Trouble {
     {
         body.extend_from_slice(&part);
     }
-    let verdict = serde_json::from_slice::<Verdict>(&body).ok();
+    let verdict = serde_json::from_slice::<ErrorBody>(&body).ok();
     let message = masked(&match &verdict {
-        Some(Verdict { reason, message }) => {
+        Some(ErrorBody { reason, message }) => {
             format!("{url} answered {status}: {reason}: {message}")
         }
         None => format!("{url} answered {status}"),
     });
     match verdict {
         Some(_) if matches!(status, StatusCode::GONE | StatusCode::BAD_GATEWAY) => {
-            Trouble::Corrupt { message }
+            FetchError::Corrupt { message }
         }
-        _ if status == StatusCode::NOT_FOUND => Trouble::Missing { message },
+        _ if status == StatusCode::NOT_FOUND => FetchError::Missing { message },
         _ if status.is_client_error()
             && !matches!(
                 status,
                 StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS | StatusCode::TOO_EARLY
             ) =>
         {
-            Trouble::Refused { message }
+            FetchError::Refused { message }
         }
-        _ => Trouble::Passing { message, retry_after },
+        _ => FetchError::Transient { message, retry_after },
     }
 }

@@ -1,4 +1,5 @@
-//! Room for frames, which bounds the agent's memory: whoever has a slot may fetch one frame, or hand in one job.
+//! Frame buffers that bound the agent's memory. Fetching a frame or submitting a job requires a
+//! slot.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -29,7 +30,7 @@ impl Slots {
         Self { free: Arc::new(Semaphore::new(SLOTS)), frames: Arc::default() }
     }
 
-    /// A slot, as soon as one is free.
+    /// Waits for a free slot.
     pub(super) async fn take(&self) -> Slot {
         let permit = Arc::clone(&self.free).acquire_owned().await;
         self.slot(permit.expect("nobody closes it"))

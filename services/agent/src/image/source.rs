@@ -1,5 +1,5 @@
-//! Where an image comes from: one or more HTTP servers with the same bytes. They are asked in turn,
-//! for ever, as long as one of them may have it some day.
+//! Failover between HTTP servers with the same image. They are retried in turn while any of them
+//! may still recover.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -9,35 +9,33 @@ use bessemer_runtime::Backoff;
 use reqwest::header::HeaderValue;
 use tokio::sync::watch;
 
-use super::server::{Body, HttpClient, Trouble};
+use super::server::{Body, FetchError, HttpClient};
 use crate::task::TaskError;
 
-/// First and longest pause after all servers failed in a row. A restarted cache is back within
-/// seconds; the longest pause is short beside the minutes that a step may take.
+/// The initial and maximum backoff after all servers have failed. A cache restarts within seconds,
+/// and a step may take minutes.
 pub(super) const PAUSE_FIRST: Duration = Duration::from_millis(100);
 pub(super) const PAUSE_LONGEST: Duration = Duration::from_secs(5);
 
-/// For how long servers may refuse the image before they are believed: one that has just started, or a
-/// proxy, may do so by mistake.
+/// How long refusals are retried. A proxy or a server that has just started may refuse spuriously.
 pub(super) const REFUSAL_PATIENCE: Duration = Duration::from_secs(60);
 
-/// For how long a pack may be missing, which is as long as a preparation may take: when no cache has it
-/// any more, the conductor has it made anew.
+/// How long a pack may be missing. This covers a whole preparation, which the conductor repeats
+/// when no cache has the pack.
 pub(super) const MISSING_PACK_PATIENCE: Duration = Duration::from_secs(3600);
 
 /// The longest outage of a server outside the cluster. Caches have no such limit, because the
 /// conductor replaces one that fails.
 pub(super) const ORIGIN_OUTAGE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The servers.
 #[derive(Debug)]
 pub(super) struct Sources {
     client: HttpClient,
-    /// Where the image is, in the order of preference. May change while it is written.
+    /// The image's URLs in order of preference. May change during the write.
     urls: watch::Receiver<Vec<String>>,
     servers: Vec<Server>,
     current: usize,
-    /// In a row, without a byte of use between them.
+    /// Consecutive failures without progress.
     failures: usize,
     refused_since: Option<Instant>,
     missing_patience: Duration,
@@ -49,7 +47,7 @@ pub(super) struct Sources {
 #[derive(Debug)]
 struct Server {
     url: String,
-    /// Why it can never serve the image, in its own words.
+    /// The server's message, if it reported permanent corruption.
     corrupt: Option<String>,
 }
 
@@ -81,7 +79,8 @@ impl Sources {
         Self { outage_timeout, ..self }
     }
 
-    /// Goes on with the first server of those that are told now. A server that is no longer told is kept: it may be back.
+    /// Switches to the first of the current URLs. Servers that are no longer listed are kept,
+    /// because they may return.
     fn take_urls(&mut self) -> Result<(), TaskError> {
         let urls = self.urls.borrow_and_update().clone();
         if urls.is_empty() {
@@ -102,12 +101,10 @@ impl Sources {
         Ok(())
     }
 
-    /// How many servers there are.
     pub(super) fn count(&self) -> usize {
         self.servers.len()
     }
 
-    /// The server that is asked now.
     pub(super) fn current(&self) -> usize {
         self.current
     }
@@ -117,19 +114,19 @@ impl Sources {
         self.servers.get(server).map_or("", |server| &server.url)
     }
 
-    /// Asks the current server for `path` below its URL: all of it, or from `range.start` on. With
-    /// a `validator`, a server whose content has changed since answers from the beginning.
+    /// Requests `path`, or a range of it, from the current server. With a `validator`, a server
+    /// whose content has changed responds from the beginning.
     pub(super) async fn get(
         &self,
         path: &str,
         range: Option<Range<u64>>,
         validator: Option<&HeaderValue>,
-    ) -> Result<Body, Trouble> {
+    ) -> Result<Body, FetchError> {
         let url = format!("{}{path}", self.url(self.current));
         self.client.get(&url, range, validator).await
     }
 
-    /// Something of use arrived.
+    /// Resets the retry state after progress.
     pub(super) fn progressed(&mut self) {
         self.servers.iter().for_each(|server| self.client.meter.end_retry(&server.url));
         self.failures = 0;
@@ -138,18 +135,18 @@ impl Sources {
         self.backoff.reset();
     }
 
-    /// The current server failed: the next one is asked from now on, after a pause when all of them
-    /// have failed. An error when trying again is of no use.
-    pub(super) async fn failed(&mut self, trouble: Trouble) -> Result<(), TaskError> {
+    /// Fails over to the next server, backing off once all have failed. Returns an error if
+    /// retrying cannot help.
+    pub(super) async fn failed(&mut self, trouble: FetchError) -> Result<(), TaskError> {
         let url = masked(self.url(self.current));
         let mut retry_after = Duration::ZERO;
         let patience = match trouble {
-            Trouble::Missing { .. } => self.missing_patience,
+            FetchError::Missing { .. } => self.missing_patience,
             _ => REFUSAL_PATIENCE,
         };
         match trouble {
-            Trouble::Task(error) => return Err(error),
-            Trouble::Passing { message, retry_after: asked } => {
+            FetchError::Task(error) => return Err(error),
+            FetchError::Transient { message, retry_after: asked } => {
                 let since = *self.failing_since.get_or_insert_with(Instant::now);
                 if since.elapsed() > self.outage_timeout {
                     return Err(TaskError::SourceUnavailable { url, message });
@@ -158,14 +155,14 @@ impl Sources {
                 self.refused_since = None;
                 retry_after = asked;
             }
-            Trouble::Missing { message } | Trouble::Refused { message } => {
+            FetchError::Missing { message } | FetchError::Refused { message } => {
                 self.client.meter.note_retry(self.url(self.current), &message);
                 let since = *self.refused_since.get_or_insert_with(Instant::now);
                 if since.elapsed() > patience {
                     return Err(TaskError::SourceUnavailable { url, message });
                 }
             }
-            Trouble::Corrupt { message } => {
+            FetchError::Corrupt { message } => {
                 tracing::warn!(url, message, "source cannot serve this image");
                 self.servers[self.current].corrupt = Some(message);
             }
@@ -183,8 +180,8 @@ impl Sources {
         self.failures += 1;
         if self.failures.is_multiple_of(self.usable_count()) {
             let pause = self.backoff.next_delay().max(retry_after.min(PAUSE_LONGEST));
-            // Whoever tells of another server ends the pause.
-            if tokio::time::timeout(pause, told(&mut self.urls)).await.is_ok() {
+            // A URL update ends the backoff.
+            if tokio::time::timeout(pause, urls_changed(&mut self.urls)).await.is_ok() {
                 return self.take_urls();
             }
         }
@@ -203,8 +200,8 @@ impl Sources {
     }
 }
 
-/// Waits until other URLs are told; for ever when nobody is left to tell any.
-pub(super) async fn told(urls: &mut watch::Receiver<Vec<String>>) {
+/// Waits for a URL update. Stays pending if the sender is gone.
+pub(super) async fn urls_changed(urls: &mut watch::Receiver<Vec<String>>) {
     if urls.changed().await.is_err() {
         std::future::pending().await
     }
@@ -215,18 +212,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_outage_without_progress_ends_with_its_cause() {
+    async fn outage_times_out_with_cause() {
         let (_sender, urls) = watch::channel(vec!["http://127.0.0.1/image".to_owned()]);
         let client = HttpClient::new(&Default::default(), &Default::default()).unwrap();
         let sources = Sources::new(urls, client, REFUSAL_PATIENCE).unwrap();
         let mut sources = sources.with_outage_timeout(ORIGIN_OUTAGE_TIMEOUT);
-        sources.failed(Trouble::passing("silent")).await.unwrap();
+        sources.failed(FetchError::transient("silent")).await.unwrap();
         sources.progressed();
         assert_eq!(sources.failing_since, None);
 
-        sources.failed(Trouble::passing("silent")).await.unwrap();
+        sources.failed(FetchError::transient("silent")).await.unwrap();
         let mut sources = sources.with_outage_timeout(Duration::ZERO);
-        let error = sources.failed(Trouble::passing("silent")).await.unwrap_err();
+        let error = sources.failed(FetchError::transient("silent")).await.unwrap_err();
         assert_eq!(error.to_string(), "cannot get http://127.0.0.1/image: silent");
     }
 }

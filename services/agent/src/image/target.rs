@@ -1,4 +1,4 @@
-//! Where an image goes: a whole disk, or the root partition of a disk that is divided for it.
+//! The destination of an image: a whole disk, or the root partition of a new layout.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::partition::{self, write_gpt};
 use crate::task::TaskError;
 use crate::{boot_loader, config_drive};
 
-/// Label by which systems know the partition for scratch data: cloud-init's and Ironic's.
+/// The ephemeral partition's label, as used by cloud-init and Ironic.
 const EPHEMERAL_LABEL: &str = "ephemeral0";
 
 /// The disk, and the part of it that gets the image.
@@ -42,7 +42,7 @@ pub(super) struct Target {
 #[derive(Debug)]
 struct Division {
     layout: Layout,
-    /// What the partition for scratch data becomes; none leaves it as it is.
+    /// The ephemeral partition's format. `None` preserves its content.
     ephemeral: Option<EphemeralFormat>,
 }
 
@@ -120,7 +120,7 @@ impl Target {
         self.disk.name()
     }
 
-    /// Refuses an image that is empty or larger than its place.
+    /// Refuses an image that is empty or larger than the target.
     pub(super) fn check_size(&self, image_bytes: u64) -> Result<(), TaskError> {
         if image_bytes == 0 {
             return Err(TaskError::invalid("image size", "0", "leaves nothing to write"));
@@ -134,8 +134,8 @@ impl Target {
         Ok(())
     }
 
-    /// Refuses an image that would not boot, or would leave no room for the config drive. What a
-    /// streamed image does not show at its start is found out after the write.
+    /// Refuses an image that would not boot, or would leave no room for the config drive. Checks
+    /// that need more than the start of a streamed image run after the write.
     pub(super) fn check_content(&self, image: ImageView) -> Result<(), TaskError> {
         self.check_start(image.start())?;
         let image = Arc::new(image);
@@ -172,7 +172,7 @@ impl Target {
         disk.check_room(table, self.config_drive_bytes)
     }
 
-    /// Refuses an image that begins with `start` if a machine would not find in it what it needs.
+    /// Checks from its first bytes that the image is usable on this target.
     fn check_start(&self, start: &[u8]) -> Result<(), TaskError> {
         if self.division.is_some() {
             check_is_file_system(start, self.disk.sector_bytes())?;
@@ -192,9 +192,9 @@ impl Target {
         }
     }
 
-    /// Removes old partition tables, at both ends of the disk and where the image will end: an earlier, larger disk
-    /// image may have left a backup table there. The one at the start goes first, for good: cut off after that, the
-    /// disk does not boot what it no longer holds whole. A partition to be preserved stays on record, alone.
+    /// Wipes old partition tables at both ends of the disk and at the image's end, where an earlier
+    /// image may have left a backup table. The primary table is durably wiped first, so that an
+    /// interrupted write never boots. A preserved partition remains as the table's only entry.
     pub(super) fn wipe_tables(&self, image_bytes: u64) -> Result<(), TaskError> {
         if let Some(extent) = self.preserved() {
             return self.leave_only(extent);
@@ -213,25 +213,27 @@ impl Target {
         Ok(())
     }
 
-    /// The partition for scratch data, if its content is to stay.
+    /// The ephemeral partition, if it is to be preserved.
     fn preserved(&self) -> Option<Extent> {
         let division = self.division.as_ref()?;
         division.layout.ephemeral.filter(|_| division.ephemeral.is_none())
     }
 
-    /// Replaces the table by one with this partition, which is known by nothing else. Nothing in it boots.
+    /// Writes an unbootable table with only this partition, whose location is recorded nowhere
+    /// else.
     fn leave_only(&self, preserved: Extent) -> Result<(), TaskError> {
         let disk = &self.disk;
         let mut table = Gpt::new(disk.geometry(), Uuid::new_v4());
         table.add(EPHEMERAL_LABEL, preserved).map_err(no_entry)?;
         write_gpt(&table, disk)?;
-        // An MBR with partitions, or the code of a boot loader, is left beside a GPT. It goes when that is on the disk.
+        // Writing a GPT keeps existing MBR partitions and boot code. Clear them now that the GPT is
+        // on the disk.
         disk.zero(0, disk.sector_bytes())?;
         Ok(write_gpt(&table, disk)?)
     }
 
-    /// Makes the disk one that a machine boots, now that the image is on it. Answers the root file system's UUID where
-    /// there is one partition that is root.
+    /// Makes the disk bootable after the image is written. Returns the root file system's UUID for
+    /// a partition image.
     pub(super) fn settle(&self) -> Result<Option<Uuid>, TaskError> {
         let root_uuid = match &self.division {
             _ if self.is_staging => None,
@@ -250,7 +252,7 @@ impl Target {
         boot_loader::make_first(machine, &self.disk)
     }
 
-    /// Makes the tables of the image those of the disk: the backup GPT is moved to the disk's end.
+    /// Moves the image's backup GPT to the end of the disk.
     fn settle_whole(&self) -> Result<(), TaskError> {
         let disk = &self.disk;
         match partition::read(disk)? {
@@ -258,7 +260,7 @@ impl Target {
                 gpt.stretch_to(disk.geometry());
                 Ok(write_gpt(&gpt, disk)?)
             }
-            // What is between an MBR and the first partition is nobody's, and may look like anything.
+            // The gap after an MBR can hold arbitrary bytes, so do not probe it.
             Some(Table::Gpt(_) | Table::Mbr(_)) => Ok(()),
             None => match filesystem::probe(disk)?.filter(|_| !self.skips_boot_check) {
                 Some(found) => Err(TaskError::ImageType {
@@ -270,7 +272,7 @@ impl Target {
         }
     }
 
-    /// Makes the file systems beside root, and the table when all of them are on the disk.
+    /// Creates the other file systems, then writes the partition table.
     fn divide(&self, division: &Division) -> Result<Option<Uuid>, TaskError> {
         let (disk, layout) = (&self.disk, &division.layout);
         if let Some(swap) = layout.swap {
@@ -321,12 +323,12 @@ fn table(disk: &OpenDisk, layout: &Layout) -> Result<Gpt, NoFreeEntry> {
     Ok(table)
 }
 
-/// A table that was just made has room for more partitions than are asked for.
+/// Not expected: a new table has more entries than any layout needs.
 fn no_entry(full: NoFreeEntry) -> TaskError {
     TaskError::Internal { message: full.to_string() }
 }
 
-/// Refuses to preserve what is not there: the disk has to have the partition at the same place.
+/// Checks that the partition to preserve exists with the same extent.
 fn check_ephemeral(disk: &OpenDisk, extent: Extent) -> Result<(), TaskError> {
     if partition::read(disk)?.is_some_and(|table| table.partitions().contains(&extent)) {
         return Ok(());
@@ -338,12 +340,12 @@ fn check_ephemeral(disk: &OpenDisk, extent: Extent) -> Result<(), TaskError> {
     })
 }
 
-/// Refuses what has partitions of its own: it would be a disk within a partition.
+/// Rejects a whole-disk image where a partition image is expected.
 fn check_is_file_system(start: &[u8], sector_bytes: u64) -> Result<(), TaskError> {
     let content = probe(start);
     let has_partitions = match content {
         Content::Gpt | Content::Iso => true,
-        // A boot sector alone is that of a file system.
+        // A boot sector without partitions belongs to a file system.
         Content::Mbr => {
             Mbr::parse(start, Geometry { size_bytes: u64::MAX, sector_bytes }).is_some()
         }

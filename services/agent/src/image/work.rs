@@ -1,4 +1,4 @@
-//! The chunks that are still to be fetched, and how they are dealt out to servers.
+//! The chunks that are still to be fetched, and how they are distributed to servers.
 //!
 //! Pieces get smaller towards the end (guided self-scheduling; Polychronopoulos and Kuck, 1987): all servers send until the last
 //! moment, also of a small image, and a slow one is left with little when the others are done.
@@ -11,32 +11,32 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-/// Most chunks that one server is asked for at once. At 10 Gbit/s they pass in tens of milliseconds, beside which the time that a
-/// request takes to find its way vanishes.
+/// The maximum number of chunks per request. They take tens of milliseconds at 10 Gbit/s, which
+/// makes request latency negligible.
 pub(super) const PIECE_CHUNKS: u64 = 64;
 
-/// What nobody fetches yet.
+/// The queue of unassigned pieces.
 pub(super) struct Work {
     pieces: Mutex<VecDeque<Piece>>,
     added: Notify,
     servers: AtomicUsize,
 }
 
-/// Chunks that follow one another in the pack. Those that are wanted among them are fetched.
+/// Consecutive chunks of the pack, which may include unwanted ones.
 pub(super) struct Piece {
     pub(super) chunks: Range<u64>,
-    /// Sent it damaged; is asked again only if nobody else is.
+    /// The server that sent it corrupt. It is retried only if no other server takes the piece.
     pub(super) last_asked: Option<usize>,
 }
 
 impl Work {
-    /// These runs of chunks, for one server.
+    /// Assumes one server until `share_among` is called.
     pub(super) fn new(wanted: impl Iterator<Item = Range<u64>>) -> Self {
         let pieces = wanted.map(|chunks| Piece { chunks, last_asked: None }).collect();
         Self { pieces: Mutex::new(pieces), added: Notify::new(), servers: AtomicUsize::new(1) }
     }
 
-    /// Says how many servers there are now.
+    /// Updates the server count.
     pub(super) fn share_among(&self, servers: usize) {
         self.servers.store(servers, Ordering::Relaxed);
     }
@@ -65,17 +65,17 @@ impl Work {
         self.pieces.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts a piece back, to be the next.
+    /// Requeues a piece at the front.
     pub(super) fn add(&self, piece: Piece) {
         self.lock().push_front(piece);
         self.added.notify_waiters();
     }
 
-    /// The next piece for a server, as soon as there is one. What it sent damaged it gets again only when it has waited
-    /// for somebody else to take it.
+    /// Waits for the next piece. A server gets a piece that it sent corrupt only if no other takes
+    /// it within `patience`.
     pub(super) async fn take(&self, server: usize, patience: Duration) -> Piece {
         loop {
-            // Before looking, so that nothing that is added meanwhile is missed.
+            // Register before checking, to avoid a lost wakeup.
             let added = self.added.notified();
             tokio::pin!(added);
             added.as_mut().enable();
@@ -119,12 +119,12 @@ mod tests {
     }
 
     #[test]
-    fn one_server_is_asked_as_seldom_as_can_be() {
+    fn minimises_requests_to_single_server() {
         assert_eq!(dealt(&[0..150, 200..203], 1), [64, 64, 22, 3]);
     }
 
     #[test]
-    fn pieces_for_several_get_smaller_towards_the_end() {
+    fn shrinks_last_pieces_for_several_servers() {
         assert_eq!(dealt(&[0..2, 10..40], 2), [2, 8, 6, 4, 3, 3, 2, 1, 1, 1, 1]);
         assert_eq!(dealt(&[0..300, 400..420], 2)[..3], [64, 64, 48]);
     }

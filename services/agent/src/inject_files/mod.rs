@@ -1,5 +1,5 @@
-//! Files for the system on the root device: Ironic's step `inject_files`. It is asked for as a plug-in's, and built in, for it
-//! takes care that links of the system lead nowhere else.
+//! Ironic's `inject_files` step. It is invoked like a plug-in, but is built in so that symlinks
+//! cannot escape the target file system.
 
 mod request;
 
@@ -28,15 +28,14 @@ use crate::machine::Machine;
 use crate::task::{Meter, TaskError, blocking};
 use request::{Content, InjectedFile, Request};
 
-/// How often a server is asked for a file, as by Ironic's agent, and the first and longest pause between.
+/// Download attempts, as in Ironic's agent, and the initial and maximum backoff.
 const ATTEMPTS: u32 = 10;
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
 const PAUSE_LONGEST: Duration = Duration::from_secs(10);
 
-/// How long a server may be silent.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 
-/// The file system of a partition that has no mark of another one: that which firmware boots from.
+/// The fallback for a partition without a known signature, such as the EFI system partition.
 const FAT: &str = "vfat";
 
 /// The step as a plug-in would describe it.
@@ -65,7 +64,8 @@ pub(crate) fn offered() -> OfferedStep {
     }
 }
 
-/// Does the step. Done again, it does the same once more. Answers how many files each partition has got, or lost.
+/// Runs the step, which is idempotent. Returns the number of files written or deleted per
+/// partition.
 pub(crate) async fn run(
     machine: &Machine,
     task: &PluginTask,
@@ -98,7 +98,6 @@ fn client(machine: &Machine, verify_ca: bool) -> Result<Client, TaskError> {
         .map_err(|error| TaskError::Internal { message: chain(&error) })
 }
 
-/// Where files go, and what it takes to get them.
 struct Injection {
     disk: PathBuf,
     http: Client,
@@ -108,7 +107,7 @@ struct Injection {
 
 impl Injection {
     fn all(&self, files: &[InjectedFile]) -> Result<BTreeMap<String, usize>, TaskError> {
-        // Whoever has written the disk may not have told the kernel.
+        // The kernel's view of the partitions may be stale.
         OpenDisk::open(&self.disk)?.reread_partition_table();
         let partitions = inventory::partitions(&self.disk);
         let mut counts = BTreeMap::<String, usize>::new();
@@ -122,7 +121,7 @@ impl Injection {
         Ok(counts)
     }
 
-    /// The partition that a file is for, mounted.
+    /// Finds and mounts the partition for `file`.
     fn place<'a>(
         &self,
         file: &InjectedFile,
@@ -143,7 +142,7 @@ impl Injection {
             match mounted(device) {
                 Ok(system) if system.has_directory(directory) => return Ok((device, system)),
                 Ok(_) => {}
-                // Swap space, for one; but it may be the system's own.
+                // Expected for swap, but it may be the wanted partition, so report it.
                 Err(error) => unreadable.push_str(&format!("; {}", chain(&error))),
             }
         }
@@ -164,12 +163,12 @@ impl Injection {
             Content::Bytes(bytes) => target.write_all(bytes),
             Content::Url(url) => self.fetch(url, &mut target)?,
         }
-        .and_then(|()| hand_over(&target, file))
+        .and_then(|()| set_owner_and_mode(&target, file))
         .and_then(|()| system.sync())
         .map_err(failed)
     }
 
-    /// Gets what is at a URL. The inner error is the file's.
+    /// Downloads `url`. The inner error comes from writing `target`.
     fn fetch(&self, url: &str, target: &mut File) -> Result<io::Result<()>, TaskError> {
         let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
         let mut attempt = 1;
@@ -197,12 +196,12 @@ impl Injection {
 
 /// Mounts the file system of a partition.
 fn mounted(device: &Path) -> Result<MountedFs, TaskError> {
-    // Closed again before: the kernel may refuse to mount what somebody else can write to.
+    // Close the device first: the kernel may refuse to mount one that is open for writing.
     let found = filesystem::probe(&OpenDisk::open(device)?)?;
     Ok(MountedFs::mount(device, found.map_or(FAT, |found| found.name))?)
 }
 
-/// Writes what a server sends, from the beginning of the file.
+/// Writes the response to `target`, from its start.
 async fn copy(http: &Client, url: &str, target: &mut File) -> reqwest::Result<io::Result<()>> {
     let mut answer = http.get(url).send().await?.error_for_status()?;
     if let Err(error) = target.set_len(0).and_then(|()| target.rewind()) {
@@ -216,8 +215,8 @@ async fn copy(http: &Client, url: &str, target: &mut File) -> reqwest::Result<io
     Ok(Ok(()))
 }
 
-/// Gives a file the owner and mode asked for. The owner first: a new one takes away what lets others run it as theirs.
-fn hand_over(target: &File, file: &InjectedFile) -> io::Result<()> {
+/// Sets the owner, then the mode, because `chown` clears the setuid and setgid bits.
+fn set_owner_and_mode(target: &File, file: &InjectedFile) -> io::Result<()> {
     if file.owner.is_some() || file.group.is_some() {
         fchown(target, file.owner, file.group)?;
     }

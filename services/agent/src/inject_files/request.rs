@@ -1,4 +1,4 @@
-//! What the step is asked for, in Ironic's words. All of it is read before any of it is done. Pure.
+//! Parses the step's arguments in Ironic's format. All are validated before any file is changed.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -9,42 +9,39 @@ use serde_json::Value;
 
 use crate::task::TaskError;
 
-/// Where the lists of files are in what the step is told: those of the node come first.
+/// JSON pointers to the file lists in the step's input. The node's files come first.
 const LISTS: [&str; 2] = ["/node/properties/inject_files", "/args/files"];
 
-/// What the step is to do.
 #[derive(Debug, PartialEq)]
 pub(super) struct Request {
     pub(super) files: Vec<InjectedFile>,
-    /// Whether servers that files come from must have certificates of authorities that are known.
+    /// Whether to verify the certificates of download servers.
     pub(super) verify_ca: bool,
 }
 
-/// A file, and what is to become of it.
+/// A file to write or delete.
 #[derive(Debug, PartialEq)]
 pub(super) struct InjectedFile {
     /// Relative to the root of its file system, without `..`.
     pub(super) path: PathBuf,
     /// The number of its partition on the root device; unset, the first one that has the directory that the path begins with.
     pub(super) partition: Option<u32>,
-    /// What is to be in it; unset, it is to go.
+    /// `None` deletes the file.
     pub(super) content: Option<Content>,
     pub(super) mode: Option<u32>,
-    /// Of the directory that the file is in, if that has to be made.
+    /// The mode of the parent directory, if it is created.
     pub(super) directory_mode: Option<u32>,
     pub(super) owner: Option<u32>,
     pub(super) group: Option<u32>,
 }
 
-/// What is to be in a file.
 #[derive(Debug, PartialEq)]
 pub(super) enum Content {
     Bytes(Vec<u8>),
-    /// What a server has there.
     Url(String),
 }
 
-/// A file as it is written down.
+/// The JSON form of a file entry.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Written {
@@ -60,7 +57,7 @@ struct Written {
 }
 
 impl Request {
-    /// Reads the JSON that a step of a plug-in is told.
+    /// Parses a plug-in step's JSON input.
     pub(super) fn read(input: &str) -> Result<Self, TaskError> {
         let input: Value = serde_json::from_str(input)
             .map_err(|error| TaskError::invalid("input", "", error.to_string()))?;
@@ -82,7 +79,7 @@ impl Request {
     }
 }
 
-/// Reads one file, or says what is wrong with it.
+/// Parses and validates one file entry.
 fn read(file: &Value) -> Result<InjectedFile, String> {
     let written = Written::deserialize(file).map_err(|error| format!("is wrong: {error}"))?;
     let path = Path::new(written.path.trim_start_matches('/'));
@@ -167,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_by_its_place() {
+    fn rejects_invalid_entry_with_its_position() {
         let cases = [
             (json!({"content": ""}), "missing field `path`"),
             (json!({"path": "/etc/", "content": ""}), "not that of a file"),

@@ -1,4 +1,4 @@
-//! The addresses of interfaces, which /sys does not tell.
+//! The addresses of interfaces, which /sys does not expose.
 #![expect(unsafe_code, reason = "getifaddrs has no safe wrapper in the crates we use")]
 
 use std::collections::BTreeMap;
@@ -6,7 +6,7 @@ use std::ffi::CStr;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ptr;
 
-/// The list that the C library made; freed with the guard.
+/// Owns the result of `getifaddrs`.
 struct List(*mut libc::ifaddrs);
 
 impl Drop for List {
@@ -16,7 +16,7 @@ impl Drop for List {
     }
 }
 
-/// IP addresses by interface name; empty when the kernel does not tell.
+/// IP addresses by interface name; empty on error.
 pub(super) fn addresses_by_interface() -> BTreeMap<String, Vec<String>> {
     let mut first = ptr::null_mut();
     // SAFETY: `first` is a valid place for the pointer; it is read after success only.
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_loopback_interface_has_its_address() {
+    fn lists_loopback_address() {
         let addresses = addresses_by_interface();
         assert!(addresses["lo"].contains(&"127.0.0.1".to_owned()), "{addresses:?}");
     }

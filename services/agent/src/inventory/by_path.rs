@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_those_of_udev() {
+    fn names_match_udev() {
         type Files<'a> = &'a [(&'a str, &'a str)];
         let sas = "0000:3b:00.0/host0/port-0:0/expander-0:0";
         let cases: [(String, Files<'_>, &str); 8] = [

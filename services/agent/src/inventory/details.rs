@@ -1,4 +1,4 @@
-//! Facts for people and schedulers: host name, BIOS, processor features, and models of network interfaces.
+//! Informational details: host name, BIOS, processor features, and models of network interfaces.
 
 use std::path::Path;
 

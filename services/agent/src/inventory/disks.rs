@@ -19,11 +19,11 @@ const SIZE_UNIT_BYTES: u64 = 512;
 /// Sectors of a regular file that acts as a disk, in bytes.
 const FILE_SECTOR_BYTES: u32 = 512;
 
-/// Names of block devices that are no disks of the machine: memory, optical drives, floppies,
-/// network disks, and what the device mapper makes of other disks.
+/// Name prefixes of block devices to ignore: memory, optical, floppy, network and device mapper
+/// devices.
 const NOT_DISKS: [&str; 7] = ["loop", "ram", "zram", "sr", "fd", "nbd", "dm-"];
 
-/// The disks that the kernel knows and lets us write, by name. An array is one; the disks that it is made of are none.
+/// The writable disks, sorted by name. Includes RAID arrays but not their members.
 pub(crate) fn disks() -> Vec<FoundDisk> {
     let mut disks: Vec<_> = paths()
         .into_iter()
@@ -54,7 +54,7 @@ pub(super) fn file_properties(path: &Path) -> BTreeMap<String, String> {
 pub(crate) fn disk_at(path: &Path) -> FoundDisk {
     let name = path.display().to_string();
     let Ok(metadata) = std::fs::metadata(path) else {
-        // Reported with no size; opening it will say what is wrong.
+        // Reported with no size; opening it will produce the error.
         return FoundDisk { path: path.to_owned(), disk: Disk { name, ..Disk::default() } };
     };
     if let Some(sysfs) = sysfs_of(path) {
@@ -98,7 +98,7 @@ pub(crate) fn partitioned_members(array: &Path) -> Vec<FoundDisk> {
         .collect()
 }
 
-/// Whether it is all of a drive in this machine, so that an order to erase the drive affects nothing else.
+/// Whether this is a whole local drive, so that an erase command affects nothing else.
 pub(crate) fn is_whole_local_disk(found: &FoundDisk) -> bool {
     sysfs_of(&found.path).is_some_and(|sysfs| {
         !sysfs.join("partition").exists()
@@ -121,7 +121,7 @@ pub(super) fn is_disk(sysfs: &Path) -> bool {
         && attribute(&sysfs.join("hidden")) != "1"
 }
 
-/// Whether the disk is a part of an array that runs.
+/// Whether the disk is a member of an active array.
 fn is_in_array(sysfs: &Path) -> bool {
     let partitions = entries(sysfs).into_iter().filter(|entry| entry.join("partition").exists());
     partitions
@@ -204,9 +204,9 @@ fn scsi_serial(page: &[u8]) -> String {
     String::from_utf8_lossy(number).trim_matches(['\0', ' ']).to_owned()
 }
 
-/// The whole model of a SATA disk, of which the kernel tells no more than 16 characters, from its ATA Information page (SAT-4,
-/// 12.4.2): the answer to IDENTIFY DEVICE begins at byte 60, in which the model takes the bytes 54 to 93, each two of them
-/// swapped.
+/// The full model of a SATA disk, which the kernel truncates to 16 characters. In the ATA
+/// Information page (SAT-4, 12.4.2), the IDENTIFY DEVICE data starts at byte 60, and has the model
+/// in its bytes 54 to 93, swapped in pairs.
 fn ata_model(page: &[u8]) -> String {
     let Some(model) = page.get(60 + 54..60 + 94).filter(|_| page[1] == 0x89) else {
         return String::new();
@@ -216,12 +216,12 @@ fn ata_model(page: &[u8]) -> String {
     String::from_utf8_lossy(&model).trim_matches(['\0', ' ']).to_owned()
 }
 
-/// A world wide name as udev writes it, from what the kernel calls `wwid`.
+/// Converts the kernel's `wwid` to udev's form of a world wide name.
 fn wwn(wwid: &str) -> String {
     match wwid.strip_prefix("naa.") {
         Some(digits) => format!("0x{digits}"),
         None if ["eui.", "nvme.", "uuid."].iter().any(|it| wwid.starts_with(it)) => wwid.to_owned(),
-        // Vendor texts such as `t10.ATA ...` are no world wide names.
+        // Vendor texts such as `t10.ATA ...` are not world wide names.
         None => String::new(),
     }
 }
@@ -268,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_a_disk() {
+    fn treats_file_as_disk() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(5 << 20).unwrap();
         let found = disk_at(file.path());
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn wwns_are_written_as_udev_does() {
+    fn formats_wwn_like_udev() {
         assert_eq!(wwn("naa.5000c500a0b1c2d3"), "0x5000c500a0b1c2d3");
         assert_eq!(wwn("eui.0025385971b0a0f1"), "eui.0025385971b0a0f1");
         assert_eq!(wwn("t10.ATA     QEMU HARDDISK"), "");
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn models_of_sata_disks_are_whole() {
+    fn reads_full_sata_model() {
         let mut page = vec![0; 572];
         page[1] = 0x89;
         page[114..154].copy_from_slice(b"aSsmnu gSS D68 0VE O05G0 B              ");
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn udev_records_are_read() {
+    fn parses_udev_records() {
         let record = "S:disk/by-id/x\nE:ID_SERIAL_SHORT=S3Z\nE:ID_PATH=pci-0000:00:1f.2-ata-1\nV:1";
         let properties = properties(record);
         assert_eq!(properties["ID_SERIAL_SHORT"], "S3Z");
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn only_four_numbers_are_an_hctl() {
+    fn hctl_requires_four_numbers() {
         let directory = tempfile::tempdir().unwrap();
         for (name, expected) in
             [("0:1:2:3", "0:1:2:3"), ("nvme0", ""), ("1:2:3", ""), ("a:b:c:d", "")]

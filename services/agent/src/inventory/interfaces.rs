@@ -1,4 +1,4 @@
-//! Network interfaces that have hardware behind them.
+//! Physical network interfaces.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

@@ -1,5 +1,5 @@
-//! What the machine is made of, read from /sys and /proc. What cannot be read is left empty: an
-//! inventory with holes is better than an agent that does not start.
+//! The hardware inventory, from /sys and /proc. Unreadable values are left empty, so that they do
+//! not prevent the agent from starting.
 
 mod addresses;
 mod attachment;

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use super::attribute;
 
-/// What all paths of a disk have in common. SATA and USB disks have one path, and cheap ones share their identifiers.
+/// The identity shared by all paths of a disk. SATA and USB disks have one path, and cheap ones
+/// share their identifiers.
 fn identity(sysfs: &Path) -> Option<(String, String, Vec<u8>)> {
     let device = std::fs::canonicalize(sysfs).ok()?;
     let has_one_path = device

@@ -1,4 +1,4 @@
-//! Partitions, which the kernel makes devices of their own.
+//! Partition block devices.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;

@@ -10,7 +10,7 @@ pub(super) fn dmi(field: &str) -> String {
     attribute(&Path::new("/sys/class/dmi/id").join(field))
 }
 
-/// The UUID by which the firmware knows the machine; only root may read it.
+/// The firmware's system UUID. Only root may read it.
 pub(crate) fn system_uuid() -> String {
     dmi("product_uuid").to_ascii_lowercase()
 }
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_are_counted() {
+    fn counts_cpu_lists() {
         let cases = [("0-3,8,10-11", Some(7)), ("0", Some(1)), ("", None), ("3-1", None)];
         for (list, expected) in cases {
             assert_eq!(count_of_list(list), expected, "{list}");
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_model_is_taken() {
+    fn reads_first_cpu_model() {
         let x86 = "processor\t: 0\nmodel\t\t: 167\nmodel name\t: Xeon: A\n\nmodel name\t: B\n";
         assert_eq!(cpu_model(x86), "Xeon: A");
         assert_eq!(cpu_model("processor : 0\nModel : Raspberry Pi 4\n"), "Raspberry Pi 4");

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gpu_is_told_from_the_display_of_a_bmc_and_bridges_are_left_out() {
+    fn distinguishes_gpu_from_bmc_display_and_skips_bridges() {
         let sysfs = tempfile::tempdir().unwrap();
         for (address, class, vendor, numa_node) in [
             ("0000:00:01.0", "0x060400", "0x8086", "0"),

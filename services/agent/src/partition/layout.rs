@@ -1,7 +1,7 @@
-//! Where partitions go on a disk that is divided for an image of one file system.
+//! The partition layout for a partition image.
 //!
-//! It follows from the disk's size and the layout asked for alone: whoever goes on with a deployment finds the root
-//! partition at the same place, long before there is a table that says so.
+//! It depends only on the disk's size and the request, so a resumed deployment finds the root
+//! partition at the same offset before any table is written.
 
 use bessemer_domain::model::node::PartitionLayout;
 use bessemer_image::partition::{Extent, PARTITION_ALIGNMENT_BYTES};
@@ -30,7 +30,8 @@ pub(crate) struct NoRoom {
 }
 
 impl Layout {
-    /// Places the partitions on a disk of `disk_bytes`. Behind root there is always room for a config drive.
+    /// Places the partitions on a disk of `disk_bytes`. After root there is always room for a
+    /// config drive.
     pub(crate) fn plan(disk_bytes: u64, asked: &PartitionLayout) -> Result<Self, NoRoom> {
         let root_bytes =
             asked.root_bytes(disk_bytes).map_err(|needed_bytes| NoRoom { needed_bytes })?;
@@ -60,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn root_is_last_and_takes_what_is_left_but_for_a_config_drive() {
+    fn places_root_last_with_room_for_config_drive() {
         let whole = PartitionLayout::default();
         let layout = Layout::plan(4 * GIB + 511, &whole).unwrap();
         assert_eq!(mebibytes(layout.esp), (1, 550));
@@ -77,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_says_how_much_it_needs() {
+    fn reports_needed_size_when_layout_does_not_fit() {
         let asked = PartitionLayout { root_gib: Some(3), ..PartitionLayout::default() };
         let needed_bytes = (551 + 3072 + 1 + 64) * MIB;
         assert_eq!(Layout::plan(needed_bytes - 1, &asked), Err(NoRoom { needed_bytes }));

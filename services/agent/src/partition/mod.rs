@@ -1,5 +1,4 @@
-//! The partition tables of disks, read and written in an order in which a cut at any point leaves a table that can be read;
-//! and where partitions go.
+//! Partition layout, and table I/O ordered so that a crash always leaves a readable table.
 
 pub(crate) mod layout;
 

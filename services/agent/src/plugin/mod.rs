@@ -18,20 +18,20 @@ use tokio_util::sync::CancellationToken;
 use crate::{inject_files, tpm};
 pub(crate) use step::run;
 
-/// How long a plug-in may take to say what it can do.
+/// The timeout of `describe`.
 const DESCRIBE_LIMIT: Duration = Duration::from_secs(10);
 
 /// Largest description. All of them travel in one message, of 1 MiB at most.
 const DESCRIPTION_BYTES_MAX: usize = 64 * 1024;
 
-/// What the plug-ins of this machine can do.
+/// The steps offered by this machine's plug-ins.
 #[derive(Debug, Default)]
 pub(crate) struct Plugins {
     steps: Vec<(Plugin, OfferedStep)>,
     faults: Vec<String>,
 }
 
-/// Who does a step.
+/// The implementation of a step.
 #[derive(Debug)]
 enum Plugin {
     InjectFiles,
@@ -39,7 +39,7 @@ enum Plugin {
     Program(PathBuf),
 }
 
-/// What `describe` prints.
+/// The output of `describe`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Description {
@@ -47,7 +47,7 @@ struct Description {
 }
 
 impl Plugins {
-    /// Asks every plug-in in the directory, in the order of their names. None of them keeps the agent from working.
+    /// Runs `describe` on each plug-in, in name order. Failures are recorded and are not fatal.
     pub(crate) async fn ask(directory: &Path) -> Self {
         let mut plugins = Self::default();
         let files = match executables(directory) {
@@ -64,7 +64,7 @@ impl Plugins {
                 Err(fault) => plugins.note_fault(&file, &fault),
             }
         }
-        // Last: a site may have a way of its own.
+        // Built-in steps come last, so that a site can override them.
         for (plugin, step) in
             [(Plugin::InjectFiles, inject_files::offered()), (Plugin::ClearTpm, tpm::offered())]
         {
@@ -97,7 +97,7 @@ impl Plugins {
         self.steps.iter().map(|(_, step)| step)
     }
 
-    /// Plug-ins that could not be asked, and why.
+    /// The errors of plug-ins that failed to load.
     pub(crate) fn faults(&self) -> &[String] {
         &self.faults
     }
@@ -108,7 +108,7 @@ impl Plugins {
     }
 }
 
-/// The files in a directory that can be run. Hidden ones, and what an editor leaves behind, are not meant.
+/// The executables in a directory, excluding hidden files and editor backups.
 fn executables(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(directory)? {
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_plugin_is_asked_and_what_is_wrong_with_one_is_told() {
+    async fn loads_all_plugins_and_reports_faults() {
         let home = tempfile::tempdir().unwrap();
         let describe = |name: &str| format!("echo '{{\"steps\": [{{\"name\": \"{name}\"}}]}}'");
         plugin(home.path(), "10-good", &describe("burn_in"));
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_directory_that_is_not_there_holds_no_plugins() {
+    async fn tolerates_missing_directory() {
         let home = tempfile::tempdir().unwrap();
         let plugins = Plugins::ask(&home.path().join("steps.d")).await;
         assert!(
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_plugin_takes_the_place_of_the_one_that_is_built_in() {
+    async fn plugin_overrides_built_in_step() {
         let home = tempfile::tempdir().unwrap();
         plugin(home.path(), "own", "echo '{\"steps\": [{\"name\": \"inject_files\"}]}'");
         let plugins = Plugins::ask(home.path()).await;

@@ -1,5 +1,5 @@
-//! What became of a plug-in's steps: kept beside the agent's identity, so that an agent that was restarted neither does
-//! one twice nor forgets what came of it. Gone with the machine's power, like all that the agent keeps.
+//! Records the state of plug-in steps, so that a restarted agent neither repeats a step nor loses
+//! its result. Like all agent state, the records are lost at power-off.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,37 +9,32 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// What is known of a step.
+/// The recorded state of a step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub(super) enum Record {
-    /// It was begun. Its end is not known.
+    /// Started, with an unknown outcome.
     Begun {
-        /// The process that does it.
         process: Option<Running>,
     },
-    /// It ended well.
     Succeeded {
-        /// What the plug-in had to say.
         result: Map<String, Value>,
     },
-    /// It did not.
     Failed {
-        /// Why.
         message: String,
     },
 }
 
-/// A process, so that another one with its number is not taken for it.
+/// Identifies a process despite PID reuse.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Running {
     pid: i32,
-    /// Field 22 of `/proc/PID/stat`: since when it runs.
+    /// Field 22 of `/proc/PID/stat`: the start time.
     started_ticks: u64,
 }
 
 impl Running {
-    /// The process with this number, if it runs.
+    /// Returns `None` if the process does not exist.
     pub(super) fn of(pid: u32) -> Option<Self> {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         // The name, which comes second, may hold anything.
@@ -59,7 +54,7 @@ impl Running {
     }
 }
 
-/// Where the record of one step is.
+/// The file that holds a step's record.
 #[derive(Debug)]
 pub(super) struct RecordFile {
     path: PathBuf,
@@ -80,7 +75,7 @@ impl RecordFile {
         }
     }
 
-    /// Whole or not at all.
+    /// Replaces the record atomically.
     pub(super) fn write(&self, record: &Record) -> io::Result<()> {
         if let Some(directory) = self.path.parent() {
             std::fs::create_dir_all(directory)?;
@@ -100,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_is_what_was_written_last() {
+    fn reads_last_written_record() {
         let home = tempfile::tempdir().unwrap();
         let file = RecordFile::new(home.path(), "plan/4");
         assert_eq!(file.read().unwrap(), None);
@@ -117,10 +112,10 @@ mod tests {
     }
 
     #[test]
-    fn another_process_with_the_number_is_left_alone() {
+    fn kill_spares_reused_pid() {
         let mut child = std::process::Command::new("/bin/sleep").arg("1000").spawn().unwrap();
         let own = Running::of(child.id()).unwrap();
-        // Were it killed, it would be with this test: it has no group of its own.
+        // A different start time means a reused PID, which must not be killed.
         Running { started_ticks: own.started_ticks + 1, ..own }.kill();
         assert!(child.try_wait().unwrap().is_none());
         child.kill().unwrap();

@@ -1,4 +1,4 @@
-//! Doing a plug-in's step: once, unless the plug-in says that twice does no harm.
+//! Runs a plug-in's step at most once, unless the plug-in declares it safe to repeat.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use crate::inject_files;
 use crate::machine::Machine;
 use crate::task::{Meter, TaskError};
 
-/// Limit of a step whose conductor gives none.
+/// The timeout if the conductor sets none.
 const LIMIT_DEFAULT: Duration = Duration::from_secs(30 * 60);
 
 /// Largest result: it is kept in history.
 const RESULT_BYTES_MAX: usize = STEP_ARGS_BYTES_MAX;
 
-/// Does the task, or says what became of it before. `may_have_begun` means that an earlier boot of the machine, of which
-/// nothing is known here, may have.
+/// Runs the task or returns its recorded outcome. `may_have_begun` means that it may have started
+/// during an earlier boot, which left no record.
 pub(crate) async fn run(
     machine: &Machine,
     task_id: &str,
@@ -67,7 +67,7 @@ pub(crate) async fn run(
         Err(TaskError::StepFailed { message }) => {
             write(&record, &Record::Failed { message: message.clone() })?;
         }
-        // Stopped half way: what is recorded is that it was begun.
+        // Interrupted: the record stays at `Begun`.
         Err(_) => {}
     }
     outcome.map(report)
@@ -89,7 +89,7 @@ async fn once(
     let mut command = Command::new(plugin);
     command.args(["run", &step.name]);
     command.env("BESSEMER_ROOT_DEVICE", input.root_device.unwrap_or_default());
-    // By this, what it starts is known to be this machine's.
+    // This identifies the plug-in's descendants as belonging to this machine.
     if let Some(state_dir) = record.path().parent().and_then(Path::parent) {
         command.env("BESSEMER_AGENT_STATE_DIR", state_dir);
     }
@@ -102,7 +102,7 @@ async fn once(
     let secrets = bessemer_wire::plugin_secrets::of_input(&task.input);
     let process = process.masking(secrets.clone());
     let ended = process
-        .finish(input.line, limit, stop, |line| hear(line, &secrets, meter, &mut result))
+        .finish(input.line, limit, stop, |line| handle_line(line, &secrets, meter, &mut result))
         .await;
     let (status, last_words) = ended.map_err(|cut| match cut {
         Cut::Stopped => TaskError::Cancelled,
@@ -120,7 +120,7 @@ async fn once(
 }
 
 /// One line of a plug-in's standard output: an object with any of `progress`, `message` and `result`.
-fn hear(line: &[u8], secrets: &[String], meter: &Meter, result: &mut Map<String, Value>) {
+fn handle_line(line: &[u8], secrets: &[String], meter: &Meter, result: &mut Map<String, Value>) {
     let Ok(Value::Object(said)) = serde_json::from_slice(line) else {
         tracing::info!(line = %masked(line, secrets), "plug-in prints");
         return;
@@ -153,7 +153,7 @@ struct Input {
     root_device: Option<PathBuf>,
 }
 
-/// What the conductor says, and what only the machine knows.
+/// The conductor's input, extended with local facts.
 fn input(machine: &Machine, task: &PluginTask, begun: bool) -> Result<Input, TaskError> {
     let parsed = serde_json::from_str(&task.input);
     let mut input: Map<String, Value> =

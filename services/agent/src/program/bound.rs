@@ -1,5 +1,5 @@
-//! Programs that end with who runs them: a `mke2fs` that outlives a killed agent would write into what the next agent makes
-//! of the disk.
+//! Kills child processes with their parent. A `mke2fs` that outlived a killed agent would corrupt
+//! the next agent's writes.
 #![expect(
     unsafe_code,
     reason = "what a child does before it becomes the program has no safe wrapper"
@@ -11,8 +11,8 @@ use std::process::Command;
 
 use rustix::process::{Pid, Signal, getpid, getppid, set_parent_process_death_signal};
 
-/// Has the kernel kill the program when the thread that starts it ends (prctl (2), `PR_SET_PDEATHSIG`): so that thread has
-/// to wait for it.
+/// Makes the kernel kill the child when the spawning thread exits (`PR_SET_PDEATHSIG` in prctl(2)).
+/// That thread must therefore wait for the child.
 pub(super) fn bind(command: &mut Command) -> &mut Command {
     let parent = getpid();
     // SAFETY: between fork and exec nothing but two system calls are made; no memory is allocated, no lock taken.
@@ -21,7 +21,7 @@ pub(super) fn bind(command: &mut Command) -> &mut Command {
 
 fn bind_this(parent: Pid) -> io::Result<()> {
     set_parent_process_death_signal(Some(Signal::KILL))?;
-    // It may have ended before it was asked for.
+    // The parent may have exited before the `prctl` call.
     if getppid() == Some(parent) { Ok(()) } else { Err(io::ErrorKind::BrokenPipe.into()) }
 }
 
@@ -32,9 +32,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_killed_when_who_started_it_ends() {
+    fn child_dies_with_spawning_thread() {
         let start = || bind(Command::new("sleep").arg("1000")).spawn().unwrap();
-        // Waited for by nobody: the thread is gone at once.
+        // The spawning thread exits without waiting.
         let mut child = std::thread::spawn(start).join().unwrap();
         let deadline = Instant::now() + Duration::from_secs(60);
         let status = loop {

@@ -1,7 +1,6 @@
 //! Software RAID by mdadm: creating and deleting arrays. An array has whole disks, unless it shares them with others.
 //!
-//! A mirror has its superblock at the end, so that firmware finds on each of its disks what it
-//! boots from.
+//! A mirror has its superblock at the end, so that firmware can boot from each of its disks.
 
 pub(crate) mod assemble;
 pub(crate) mod restore;
@@ -17,19 +16,19 @@ use bessemer_proto::v1::{RaidArray, RaidReport, WantedArray};
 
 use crate::disk::OpenDisk;
 use crate::machine::{FoundDisk, Machine};
-use crate::program::ran;
+use crate::program::run_checked;
 use crate::task::TaskError;
 use crate::{erase, inventory, survey};
 
-/// By which arrays that were made here are known; the ramdisk's `mdadm.conf` has it too.
+/// Identifies arrays created by the agent. Must match the ramdisk's `mdadm.conf`.
 const HOME_HOST: &str = "bessemer";
 
-/// What has to be empty at the start of a disk, in bytes: partition tables and superblocks are there.
+/// The prefix of a disk that must be zero. It covers partition tables and superblocks.
 const EMPTY_BYTES: u64 = 1 << 20;
 
 const KIB_IN_GIB: u64 = 1 << 20;
 
-/// A level in Ironic's words and in the kernel's, and how many of `n` disks hold data.
+/// A RAID level's names in Ironic and the kernel, and how many of `n` disks hold data.
 struct Level {
     name: &'static str,
     kernel_name: &'static str,
@@ -44,14 +43,14 @@ static LEVELS: [Level; 5] = [
     Level { name: "1+0", kernel_name: "raid10", data_disks: |n| n / 2 },
 ];
 
-/// Makes the arrays of disks that are empty. With `resume`, what was begun before is done anew.
+/// Creates the arrays from empty disks. With `resume`, arrays of an earlier attempt are recreated.
 pub(crate) fn create(
     machine: &Machine,
     wanted: &[WantedArray],
     resume: bool,
 ) -> Result<RaidReport, TaskError> {
     if resume {
-        // What was begun has nothing in it yet; an array that has was there before.
+        // Arrays of an earlier attempt are still empty. One with data predates the task.
         own_arrays(machine)?.iter().try_for_each(|array| check_empty(Path::new(&array.device)))?;
         delete(machine, resume)?;
     }
@@ -136,7 +135,7 @@ pub(crate) fn delete(machine: &Machine, resume: bool) -> Result<RaidReport, Task
         mdadm("dissolve", &device, forget.arg("--zero-superblock").args(disks))?;
     }
     let disks = machine.disks()?;
-    // Those that another array still uses are not among the disks.
+    // `disks` excludes those that another array still uses.
     disks
         .iter()
         .filter(|found| divided.contains(&found.path))
@@ -264,7 +263,7 @@ fn make(
 }
 
 fn mdadm(action: &'static str, device: &str, command: &mut Command) -> Result<(), TaskError> {
-    ran(command).map_err(|source: io::Error| TaskError::Raid {
+    run_checked(command).map_err(|source: io::Error| TaskError::Raid {
         action,
         device: device.to_owned(),
         source,
@@ -301,13 +300,13 @@ mod tests {
     }
 
     #[test]
-    fn an_array_that_names_no_disks_gets_what_the_others_leave() {
+    fn assigns_remaining_disks_to_array_without_hints() {
         let all = chosen(&[wanted(&[]), wanted(&["b", "d"])]).unwrap();
         assert_eq!(all, [["a", "c"], ["b", "d"]]);
     }
 
     #[test]
-    fn a_disk_is_in_one_array_only() {
+    fn assigns_disk_to_only_one_array() {
         let refused = chosen(&[wanted(&["a", "b"]), wanted(&["b", "c"])]).unwrap_err();
         assert_eq!(refused.reason(), "NO_ROOT_DEVICE");
     }

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_array_without_a_size_gets_the_rest() {
+    fn assigns_remaining_space_to_unsized_array() {
         let disk_bytes = 20_000 * MIB + 512;
         let extents = layout(disk_bytes, &[None, Some(4096 * MIB)]).unwrap();
         assert_eq!(extents[2].size_bytes, 4096 * MIB + METADATA_BYTES);

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::program::ran;
+use crate::program::run_checked;
 
 /// The ramdisk's program that changes the preferred link.
 const PROGRAM: &str = "/etc/bessemer/choose-link";
@@ -36,7 +36,8 @@ impl Links {
 }
 
 async fn run(verb: &'static str) {
-    let ended = tokio::task::spawn_blocking(move || ran(Command::new(PROGRAM).arg(verb))).await;
+    let ended =
+        tokio::task::spawn_blocking(move || run_checked(Command::new(PROGRAM).arg(verb))).await;
     if let Ok(Err(error)) = ended {
         tracing::warn!(%error, "cannot change the preferred link");
     }

@@ -1,4 +1,4 @@
-//! Finding the node that this machine is, and the conductor that drives it.
+//! Looks up this machine's node and its conductor.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use bessemer_wire::invalid_field;
 
 use super::links::Links;
 
-/// How long a member of the API may take to connect, and then to answer.
+/// The timeout for connecting to an API member, and for its response.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
-/// First pause after all members were asked in vain: a new leader is elected within about a second.
+/// The initial backoff after all members have failed. A leader election takes about a second.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 
-/// Longest pause. A conductor that takes over waits 15 s for an agent to return, before it boots
-/// the machine anew.
+/// The maximum backoff. After a takeover, a conductor waits 15 s for the agent before it reboots
+/// the machine.
 const PAUSE_LONGEST: Duration = Duration::from_secs(2);
 
 /// Asks the members in turn until one answers. Returns `None` if this agent was given up.
@@ -29,7 +29,7 @@ pub(super) async fn lookup(
     request: impl Fn() -> LookupRequest,
 ) -> Option<LookupResponse> {
     let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
-    // A machine may ask for days: what is logged already is not logged again.
+    // Lookups may fail for days, so do not log the same error repeatedly.
     let mut logged = vec![String::new(); api_urls.len()];
     loop {
         for (url, logged) in api_urls.iter().zip(&mut logged) {

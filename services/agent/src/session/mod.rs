@@ -1,5 +1,5 @@
-//! The agent's life: look up the node, serve its conductor for as long as the connection holds,
-//! look up again. The task at hand goes on meanwhile.
+//! The agent's main loop: look up the node, serve its conductor until the connection ends, and
+//! repeat. The current task keeps running between sessions.
 
 mod links;
 mod log;
@@ -22,7 +22,7 @@ use crate::task::{RunningTask, begin};
 
 const AGENT_VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// First and longest pause between a lost or refused session and the next lookup.
+/// The initial and maximum backoff between a lost or refused session and the next lookup.
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
 const PAUSE_LONGEST: Duration = Duration::from_secs(2);
 

@@ -1,4 +1,4 @@
-//! Why tasks fail: a stable reason for programs, a message for people.
+//! Task errors, each with a stable reason and a human-readable message.
 
 use std::path::PathBuf;
 
@@ -134,7 +134,7 @@ impl From<Problem> for TaskError {
 }
 
 impl TaskError {
-    /// What programs tell it by; never changes.
+    /// The stable, machine-readable reason.
     pub(crate) fn reason(&self) -> &'static str {
         let reason = match self {
             Self::Cancelled => Reason::Cancelled,

@@ -1,4 +1,4 @@
-//! How far a task is: counted by who does it, read by who reports it.
+//! Task progress counters, updated by workers and read by the reporter.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bessemer_image::permit::masked;
 use bessemer_proto::v1::Progress;
 
-/// Over how long the rate is averaged: calm enough to read, quick enough to show a stall.
+/// The averaging window: long enough for a steady rate, short enough to show a stall.
 const RATE_WINDOW: Duration = Duration::from_secs(2);
 
 /// Longest message of a task: a line on a screen or two.
@@ -17,7 +17,7 @@ const MESSAGE_CHARACTERS_MAX: usize = 200;
 /// An attempt ends within this time, so an older error is no longer being retried.
 const RETRY_SHOWN_FOR: Duration = Duration::from_secs(60);
 
-/// Parts of a disk that its map tells apart: as many as can be seen in a row.
+/// The number of cells in the disk map, chosen to fit in one row.
 const MAP_PARTS: usize = 96;
 
 /// Counts a task's bytes. Shared by the threads that do the work.
@@ -26,7 +26,7 @@ pub(crate) struct Meter {
     total_bytes: AtomicU64,
     done_bytes: AtomicU64,
     wire_bytes: AtomicU64,
-    /// Of what is done, the bytes that have a place, in equal parts of the whole.
+    /// The bytes written in each of the image's equal parts.
     written: [AtomicU64; MAP_PARTS],
     message: Mutex<String>,
     retry: Mutex<Option<Retry>>,
@@ -54,17 +54,17 @@ impl Default for Meter {
 }
 
 impl Meter {
-    /// What all of the work will have done.
     pub(crate) fn set_total(&self, bytes: u64) {
         self.total_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Bytes that are now right on the disk.
+    /// Counts completed bytes.
     pub(crate) fn add_done(&self, bytes: u64) {
         self.done_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// The same for bytes of an image, of which the total is the size.
+    /// Counts a written range of the image and updates the disk map. The total must be the image's
+    /// size.
     pub(crate) fn add_written(&self, offset_bytes: u64, length_bytes: u64) {
         self.add_done(length_bytes);
         let (part_bytes, end_bytes) = (self.part_bytes(), offset_bytes + length_bytes);
@@ -83,7 +83,7 @@ impl Meter {
         self.total_bytes().div_ceil(MAP_PARTS as u64).max(1)
     }
 
-    /// How much of each part is written, in 255ths; nothing when nothing has a place.
+    /// The written fraction of each part, in 255ths. Empty if no range was recorded.
     fn disk_map(&self) -> Vec<u8> {
         let (part_bytes, total_bytes) = (self.part_bytes(), self.total_bytes());
         let starts = (0..total_bytes).step_by(part_bytes as usize);
@@ -95,7 +95,7 @@ impl Meter {
         if map.iter().all(|share| *share == 0) { Vec::new() } else { map }
     }
 
-    /// Begins again at nothing done.
+    /// Resets the progress to zero.
     pub(crate) fn restart(&self) {
         for bytes in self.written.iter().chain([&self.done_bytes]) {
             bytes.store(0, Ordering::Relaxed);
@@ -107,7 +107,6 @@ impl Meter {
         self.wire_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// What the work says of itself.
     pub(crate) fn set_message(&self, message: &str) {
         let short = message.chars().take(MESSAGE_CHARACTERS_MAX).collect();
         *self.message.lock().unwrap_or_else(PoisonError::into_inner) = short;
@@ -192,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_is_that_of_the_last_two_seconds() {
+    fn averages_rate_over_two_seconds() {
         let (meter, mut reporter) = (Meter::default(), Reporter::default());
         meter.set_total(10_000);
         let start = Instant::now();
@@ -209,9 +208,9 @@ mod tests {
     }
 
     #[test]
-    fn the_map_tells_where_the_written_bytes_are() {
+    fn disk_map_shows_written_ranges() {
         let meter = Meter::default();
-        // Parts of ten bytes, and half a one.
+        // Parts of ten bytes, and a last one of five.
         meter.set_total(955);
         assert!(meter.disk_map().is_empty());
         meter.add_written(5, 20);

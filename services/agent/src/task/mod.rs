@@ -1,5 +1,5 @@
-//! Tasks: what a conductor has the agent do to the machine. A running task is on its own; nothing
-//! but its stop token and the end of the agent ends it early.
+//! Tasks that a conductor assigns to the agent. A running task is independent of the session: only
+//! its stop token or the agent's exit ends it early.
 
 mod disk_names;
 mod error;
@@ -33,7 +33,7 @@ pub(crate) use error::TaskError;
 pub(crate) use meter::Meter;
 use meter::Reporter;
 
-/// A task that was begun. Dropped, it stops.
+/// A running task. Dropping it cancels the task.
 #[derive(Debug)]
 pub(crate) struct RunningTask {
     task_id: String,
@@ -41,7 +41,7 @@ pub(crate) struct RunningTask {
     meter: Arc<Meter>,
     reporter: Reporter,
     stop: CancellationToken,
-    /// The pack that is written, if one is, and where it is as far as is known now.
+    /// The pack being written, if any, and its current URLs.
     pack: Option<PackSource>,
     urls: watch::Sender<Vec<String>>,
     pub(crate) relay: RelayLink,
@@ -51,7 +51,6 @@ pub(crate) struct RunningTask {
     _stop_on_drop: DropGuard,
 }
 
-/// Begins a task.
 pub(crate) fn begin(machine: Arc<Machine>, start: Start<Option<Task>>) -> RunningTask {
     let meter = Arc::new(Meter::default());
     let stop = CancellationToken::new();
@@ -97,7 +96,8 @@ impl bessemer_session::RunningTask for RunningTask {
         self.reporter.report(&self.meter, &self.step, Instant::now())
     }
 
-    /// Where its image is now. When it was packed anew, what is on the disk is found right by the new pack.
+    /// Updates the image's URLs. Returns `false` if the image was repacked; the data on the disk is
+    /// then verified against the new pack.
     fn tell(&self, task: Option<&Task>) -> bool {
         let (Some(known), Some(told)) = (&self.pack, pack_of(task)) else { return true };
         if told.manifest_digest != known.manifest_digest {
@@ -245,7 +245,7 @@ async fn perform(
     }
 }
 
-/// Does what waits for disks on a thread that may.
+/// Runs disk I/O on the blocking thread pool.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, TaskError> + Send + 'static,
 ) -> Result<T, TaskError> {
@@ -254,7 +254,8 @@ pub(crate) async fn blocking<T: Send + 'static>(
         .unwrap_or_else(|abnormal| Err(TaskError::Internal { message: abnormal.to_string() }))
 }
 
-/// Makes all disks durable, but for those that cannot be opened: a dead one may have no part in the deployment.
+/// Flushes all disks. Skips those that cannot be opened, since a dead disk may be unrelated to the
+/// deployment.
 fn flush_disks(machine: &Machine) -> Result<(), TaskError> {
     let mut flushed = Ok(());
     for found in machine.all_disks() {
@@ -266,7 +267,7 @@ fn flush_disks(machine: &Machine) -> Result<(), TaskError> {
             Err(error) => tracing::warn!(error = chain(&error), "disk not flushed"),
         }
     }
-    // The power goes next.
+    // The machine is powered off next.
     telemetry::flush();
     Ok(flushed?)
 }
@@ -281,7 +282,7 @@ mod tests {
     use crate::config::Config;
 
     #[test]
-    fn a_dead_disk_keeps_no_other_from_being_flushed() {
+    fn flush_continues_past_dead_disk() {
         let disk = tempfile::NamedTempFile::new().unwrap();
         let flushed = |other: &str| {
             let mut arguments = vec![Path::new("agent"), Path::new("--api-url=unused")];
@@ -291,7 +292,7 @@ mod tests {
             flush_disks(&Machine::new(&Config::parse_from(arguments)))
         };
         flushed("/nowhere").unwrap();
-        // It can be opened, and not be flushed.
+        // `/dev/full` can be opened but not flushed.
         assert_eq!(flushed("/dev/full").unwrap_err().reason(), "DISK_IO");
     }
 }

@@ -13,7 +13,7 @@ use crate::{MIB, Machine};
 
 const PLUGIN: &str = "../../deploy/ramdisk/root/etc/bessemer/steps.d/burnin";
 
-/// What smartctl says of a disk that has failed its own test; the disk here has none.
+/// A fake smartctl that reports a failed self-test, which the test's disk cannot run.
 const SMARTCTL: &str = r#"#!/bin/sh
 [ "$1" != -c ] || echo "Self-test execution status:      ( 121)	The previous self-test completed having"
 "#;
@@ -24,7 +24,7 @@ fn input(args: &Value, driver_info: &Value) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_machine_is_burnt_in() {
+async fn runs_burn_in_steps() {
     let conductor = Conductor::start(7);
     let api = Api::start(&conductor);
     let mut machine = Machine::new(16 * MIB);
@@ -72,7 +72,7 @@ async fn a_machine_is_burnt_in() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn disks_with_a_system_on_them_are_left_alone() {
+async fn burn_in_spares_disks_with_system() {
     let conductor = Conductor::start(7);
     let api = Api::start(&conductor);
     let mut machine = Machine::new(MIB);

@@ -31,16 +31,16 @@ pub(crate) struct Cache {
 struct Files {
     manifest: Bytes,
     pack: Bytes,
-    /// Bytes of the pack behind this one are not sent yet.
+    /// Pack bytes beyond this offset are held back.
     gate: watch::Sender<usize>,
     /// The farthest byte of the pack that was sent.
     reached: watch::Sender<usize>,
-    /// Ranges of the pack that were asked for.
+    /// The requested ranges of the pack.
     asked: Mutex<Vec<Range<u64>>>,
 }
 
 impl Cache {
-    /// Serves `raw`, the first `gate` bytes of its pack at once.
+    /// Serves `raw`, with the gate open for the first `gate_percent` of its pack.
     pub(crate) async fn start(raw: &[u8], gate_percent: usize) -> Self {
         let options =
             PackOptions { level: 1, raw_algorithm: Algorithm::Sha256, workers: NonZeroUsize::MIN };
@@ -71,14 +71,14 @@ impl Cache {
         self.files.gate.send_replace(position);
     }
 
-    /// Waits until the bytes below `position` have been sent, as far as whole pieces go.
+    /// Waits until the bytes below `position` have been sent, to within one piece.
     pub(crate) async fn sent(&self, position: usize) {
         let mut reached = self.files.reached.subscribe();
         let wanted = reached.wait_for(|reached| reached + PIECE_BYTES >= position);
         tokio::time::timeout(PATIENCE, wanted).await.expect("not fetched").unwrap();
     }
 
-    /// The chunks of which anything was asked for since this was called last.
+    /// The chunks requested, even in part, since the last call.
     pub(crate) fn take_asked(&self) -> Vec<Chunk> {
         let asked = std::mem::take(&mut *self.files.asked.lock().unwrap());
         let is_asked = |chunk: &Chunk| {

@@ -1,4 +1,4 @@
-//! The other side of the protocol: answers the lookup and drives one agent, as a test wants it.
+//! A fake API and conductor that drive one agent.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
-/// How long an agent may take for what a test waits for.
+/// The timeout for each wait on the agent.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A conductor that holds the machine's claim under one epoch.
@@ -55,12 +55,11 @@ impl Conductor {
         let server = tonic::transport::Server::builder()
             .add_service(AgentSessionServiceServer::new(conductor.clone()))
             .serve_with_incoming(incoming.with_nodelay(Some(true)));
-        // Stopped, it is gone as a killed process is: with all its connections.
+        // Stopping drops the server abruptly, like a killed process.
         tokio::spawn(async move { stop.run_until_cancelled(server).await });
         conductor
     }
 
-    /// Is gone from now on.
     pub(crate) fn kill(&self) {
         self.stop.cancel();
         self.state.outbox.lock().unwrap().take();
@@ -85,7 +84,7 @@ impl Conductor {
         outbox.send(Ok(message)).await.expect("session ended");
     }
 
-    /// The first update of a task that is as wanted.
+    /// Waits for a task update that satisfies `is_wanted`.
     pub(crate) async fn update(
         &self,
         task_id: &str,
@@ -99,7 +98,7 @@ impl Conductor {
         update.unwrap().clone().unwrap().1
     }
 
-    /// How a task ends.
+    /// Waits for a task's final update.
     pub(crate) async fn end(&self, task_id: &str) -> Update {
         self.update(task_id, |update| !matches!(update, Update::Progress(_))).await
     }
@@ -139,7 +138,7 @@ impl AgentSessionService for Conductor {
     }
 }
 
-/// The API's part: leads agents to whichever conductor is the owner.
+/// A fake API that directs agents to the owning conductor.
 #[derive(Clone)]
 pub(crate) struct Api {
     address: SocketAddr,

@@ -1,4 +1,4 @@
-//! Overwriting goes on where it was: on a large disk it takes a day.
+//! Overwriting must resume after a restart, because a large disk takes a day.
 
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
@@ -10,13 +10,13 @@ use bessemer_proto::v1::{EraseDevicesTask, StartTask};
 use crate::conductor::{Api, Conductor, PATIENCE};
 use crate::{MIB, Machine};
 
-/// Takes the agent long enough to be killed in the middle.
+/// Large enough to kill the agent midway.
 const DISK_BYTES: usize = 1024 * MIB;
 
-/// What the agent overwrites between two notes of how far it is.
+/// The interval between the agent's checkpoints.
 const PIECE_BYTES: usize = 64 * MIB;
 
-/// In the piece that is overwritten first, and at none of the places that are read back.
+/// Within the first overwritten piece, but outside the verification samples.
 const MARKED_AT: u64 = (DISK_BYTES - 2 * MIB - 4096) as u64;
 
 fn erase(resume: bool) -> StartTask {
@@ -25,7 +25,7 @@ fn erase(resume: bool) -> StartTask {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_agent_goes_on_where_it_was() {
+async fn erase_resumes_after_agent_kill() {
     let conductor = Conductor::start(7);
     let api = Api::start(&conductor);
     let mut machine = Machine::new(DISK_BYTES);
@@ -45,7 +45,7 @@ async fn a_killed_agent_goes_on_where_it_was() {
     disk.read_exact_at(&mut start, 0).unwrap();
     assert_eq!(start, [0xa5], "the agent was done before it was killed");
 
-    // Whoever overwrites this piece again takes the mark away.
+    // The marker reveals whether this piece is overwritten again.
     disk.write_all_at(b"mark", MARKED_AT).unwrap();
     machine.start(&api);
     conductor.session(2).await;

@@ -1,4 +1,4 @@
-//! Files for a system on a disk, whose links may lead anywhere.
+//! File injection into a file system with hostile symlinks.
 
 use std::fs::File;
 use std::os::unix::fs::{FileExt, symlink};
@@ -19,8 +19,8 @@ const PARTITION_MIB: usize = 62;
 const PARTITION: [u8; 16] = [0x80, 0, 0, 0, 0x83, 0, 0, 0, 0, 8, 0, 0, 0, 0xf0, 1, 0];
 
 impl Machine {
-    /// With a system on its disk, of which `/conf` leads to `/etc`, and `/out` to a directory that only its host has. Beside it the
-    /// partition that this is on, which has to stay open.
+    /// A machine whose file system links `/conf` to `/etc`, and `/out` to a directory on the host.
+    /// Also returns the partition, which must stay open.
     fn with_system() -> (Self, File) {
         let machine = Self::new((PARTITION_MIB + 2) * MIB);
         let (tree, outside) = (machine.file("tree"), machine.file("outside"));
@@ -41,7 +41,8 @@ impl Machine {
         disk.write_all_at(&[0x55, 0xaa], 510).unwrap();
         disk.write_all_at(&std::fs::read(image).unwrap(), MIB as u64).unwrap();
         disk.sync_all().unwrap();
-        // Not every kernel reads partition tables itself. One that is told of a partition keeps it while that is in use.
+        // Not every kernel parses partition tables. An explicitly added partition is kept while it
+        // is in use.
         assert!(Command::new("partprobe").arg(machine.disk()).status().unwrap().success());
         let partition = File::open(machine.partition()).unwrap();
         (machine, partition)
@@ -57,7 +58,7 @@ impl Machine {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn files_are_written_where_the_system_will_find_them() {
+async fn injects_files_into_target_system() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/motd", listener.local_addr().unwrap());
     let server = axum::Router::new().fallback(|| async { "from afar" });
@@ -68,7 +69,7 @@ async fn files_are_written_where_the_system_will_find_them() {
     machine.start(&api);
     conductor.session(1).await;
 
-    // By a name that nobody else has, should it ever get into the host's /etc.
+    // Use a unique name, in case the file escapes to the host's /etc.
     let linked = format!("bessemer-test-{}", std::process::id());
     let files = [
         json!({"path": "/etc/hostname", "content": "bjE=", "mode": 0o4750, "owner": 7, "group": 8}),
@@ -96,7 +97,7 @@ async fn files_are_written_where_the_system_will_find_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_link_leads_out_of_the_system() {
+async fn symlinks_cannot_escape_file_system() {
     let conductor = Conductor::start(7);
     let api = Api::start(&conductor);
     let (mut machine, _partition) = Machine::with_system();

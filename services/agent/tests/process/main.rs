@@ -1,4 +1,4 @@
-//! The agent as a process: killed, left by its conductor, resumed, measured.
+//! Tests of the agent process: kills, conductor loss, resumption and memory use.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod burn_in;
@@ -26,7 +26,7 @@ const MIB: usize = 1 << 20;
 /// The agent's bound for images of any size.
 const RSS_LIMIT_BYTES: u64 = 64 << 20;
 
-/// A machine: a disk or more, memory that outlives the agent, and perhaps an agent.
+/// A test machine: disks, a state directory that outlives the agent, and an optional agent.
 struct Machine {
     disk: LoopDevice,
     directory: tempfile::TempDir,
@@ -56,7 +56,7 @@ impl Machine {
         let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
         let child = Command::new(env!("CARGO_BIN_EXE_bessemer-agent"))
             .env("PATH", path)
-            // Nobody listens at the first one.
+            // The first URL is unreachable.
             .args(["--api-url", "http://127.0.0.1:1", "--api-url", &api.url()])
             .args(["--mac", "52:54:00:00:00:01", "--system-uuid", "6b1c"])
             .arg("--disk")
@@ -82,14 +82,13 @@ impl Machine {
     }
 }
 
-/// A block device, as disks are.
 struct LoopDevice {
     path: std::path::PathBuf,
     _in_use: std::fs::File,
 }
 
 impl LoopDevice {
-    /// Makes the file that it is backed by.
+    /// Also creates the backing file.
     fn new(file: &Path, bytes: usize) -> Self {
         std::fs::File::create(file).unwrap().set_len(bytes as u64).unwrap();
         let mut losetup = Command::new("losetup");
@@ -98,7 +97,8 @@ impl LoopDevice {
         assert!(losetup.status.success(), "no loop device; run the tests as root: {said}");
         let path = Path::new(String::from_utf8_lossy(&losetup.stdout).trim()).to_owned();
         let in_use = std::fs::File::open(&path).unwrap();
-        // It goes with its last user, however the test ends.
+        // The detach is deferred until the last close, so the device is freed however the test
+        // ends.
         assert!(Command::new("losetup").arg("--detach").arg(&path).status().unwrap().success());
         Self { path, _in_use: in_use }
     }
@@ -138,14 +138,14 @@ fn report_of(update: Update) -> WriteReport {
     }
 }
 
-/// Whether half of the bytes behind the gate of `cache` have been reported as done.
-/// Half of an image's bytes are empty, and may all be done before any other.
+/// Whether at least half of the non-zero data is done. Half of the image is zero and may finish
+/// first, hence three quarters.
 fn is_half_of_data_done(update: &Update) -> bool {
     matches!(update, Update::Progress(p) if p.total_bytes > 0 && p.done_bytes * 4 >= p.total_bytes * 3)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_agent_comes_back_as_itself_and_goes_on() {
+async fn restart_keeps_identity_and_resumes_write() {
     let raw = image(200);
     let cache = Cache::start(&raw, 60).await;
     let conductor = Conductor::start(7);
@@ -233,7 +233,7 @@ async fn killed_a_hundred_times_it_fetches_nothing_that_was_written_and_never_le
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_goes_on_without_its_conductor_and_the_next_one_attaches() {
+async fn task_survives_conductor_failover() {
     let raw = image(200);
     let cache = Cache::start(&raw, 60).await;
     let first = Conductor::start(7);
@@ -253,13 +253,13 @@ async fn a_task_goes_on_without_its_conductor_and_the_next_one_attaches() {
 
     let report = report_of(second.end("plan/4").await);
     assert!(raw == std::fs::read(machine.disk()).unwrap(), "the disk is not the image");
-    // It is the same write: nothing was read back, nothing came twice.
+    // The original write continued: nothing was read back or downloaded twice.
     assert_eq!(report.resumed_bytes, 0);
     let once = (cache.pack_bytes + cache.manifest.encoded().len()) as u64;
     assert!(report.wire_bytes <= once, "{report:?}");
     assert!(report.agent_peak_rss_bytes <= RSS_LIMIT_BYTES, "{report:?}");
 
-    // The answer is repeated, and another task begins.
+    // A repeated task returns the same result, and a new task can start.
     second.send(cache.task("plan/4", true)).await;
     assert_eq!(report_of(second.end("plan/4").await), report);
     second.send(sync("plan/5")).await;
@@ -267,7 +267,7 @@ async fn a_task_goes_on_without_its_conductor_and_the_next_one_attaches() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_conductor_with_an_old_claim_is_not_obeyed() {
+async fn rejects_conductor_with_stale_epoch() {
     let (old, new) = (Conductor::start(7), Conductor::start(8));
     let api = Api::start(&new);
     let mut machine = Machine::new(4 * MIB);
@@ -275,7 +275,7 @@ async fn a_conductor_with_an_old_claim_is_not_obeyed() {
     new.session(1).await;
     new.send(sync("plan/1")).await;
     assert!(matches!(new.end("plan/1").await, Update::Succeeded(_)));
-    // Even an agent that was restarted remembers whom it obeyed.
+    // The highest epoch survives an agent restart.
     machine.kill();
     api.set_owner(&old);
     machine.start(&api);
@@ -285,12 +285,12 @@ async fn a_conductor_with_an_old_claim_is_not_obeyed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_equal_disks_none_is_guessed_and_none_written() {
+async fn rejects_ambiguous_root_disk_without_writing() {
     let cache = Cache::start(&image(4), 4).await;
     cache.open_gate();
     let conductor = Conductor::start(7);
     let api = Api::start(&conductor);
-    // Smaller ones would be passed over where there are several.
+    // With several disks, smaller ones would be skipped.
     let mut machine = Machine::new(5 << 30);
     let other = machine.directory.path().join("other");
     std::fs::File::create(&other).unwrap().set_len(5 << 30).unwrap();

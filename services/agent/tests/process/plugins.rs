@@ -1,4 +1,4 @@
-//! Steps of plug-ins by an agent that is killed: none is done twice that may not be, and no end is forgotten.
+//! Plug-in steps across agent kills: non-repeatable steps never run twice, and no result is lost.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use bessemer_proto::v1::{PluginTask, StartTask, TaskFailed, TaskSucceeded};
 use crate::conductor::{Api, Conductor};
 use crate::{MIB, Machine};
 
-/// Notes that it runs beside itself, and waits for the file `gate` there.
+/// Logs each run in its own directory, then waits for the file `gate` there.
 const PLUGIN: &str = r#"#!/bin/sh
 here=$(dirname "$0")
 case $1 in
@@ -40,7 +40,7 @@ impl Machine {
         self.directory.path().join(name)
     }
 
-    /// What each run of the plug-in was told.
+    /// The input of each run of the plug-in.
     fn told(&self) -> Vec<String> {
         let told = std::fs::read_to_string(self.file("told")).unwrap_or_default();
         told.lines().map(str::to_owned).collect()
@@ -59,7 +59,7 @@ fn step(name: &str, task_id: &str) -> StartTask {
     asked(name, task_id, r#"{"args":{"speed":3},"step":"x"}"#)
 }
 
-/// The step with all that it is told.
+/// A step task with the given input.
 pub(crate) fn asked(name: &str, task_id: &str, input: &str) -> StartTask {
     let task =
         PluginTask { step: name.to_owned(), input: input.to_owned(), ..PluginTask::default() };
@@ -87,7 +87,7 @@ fn failure_of(end: &Update) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_came_of_a_step_outlives_the_agent() {
+async fn step_result_survives_restart() {
     let conductor = Conductor::start(7);
     let api = Api::start(&conductor);
     let mut machine = Machine::with_plugin();
@@ -108,7 +108,7 @@ async fn what_came_of_a_step_outlives_the_agent() {
     machine.kill();
     machine.start(&api);
     conductor.session(2).await;
-    // It knows better than a conductor that says that it may have been begun before a boot.
+    // The agent's record takes precedence over the conductor's `resume` flag.
     conductor.send(StartTask { resume: true, ..step("once", "plan/2") }).await;
     assert_eq!(result_of(&conductor.end("plan/2").await), r#"{"step":"once"}"#);
     let told = machine.told();
@@ -120,7 +120,7 @@ async fn what_came_of_a_step_outlives_the_agent() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_step_that_was_cut_off_is_repeated_only_if_it_may_be() {
+async fn reruns_interrupted_step_only_if_repeatable() {
     let conductor = Conductor::start(7);
     let api = Api::start(&conductor);
     let mut machine = Machine::with_plugin();
@@ -151,7 +151,7 @@ async fn a_step_that_was_cut_off_is_repeated_only_if_it_may_be() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_a_step_that_another_boot_may_have_begun_nothing_is_known() {
+async fn treats_step_from_earlier_boot_as_interrupted() {
     let conductor = Conductor::start(7);
     let api = Api::start(&conductor);
     let mut machine = Machine::with_plugin();

@@ -1,4 +1,4 @@
-//! Rescue: the ramdisk's program lets a person in, and the conductor is told what it prints.
+//! Rescue: the ramdisk's program enables the login, and its output is reported to the conductor.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -10,14 +10,14 @@ use bessemer_proto::v1::{RescueTask, StartTask, TaskSucceeded};
 use crate::conductor::{Api, Conductor};
 use crate::{MIB, Machine};
 
-/// Its server has the output open for as long as there is a machine.
+/// Starts a background process that keeps stdout open for the machine's lifetime.
 const PROGRAM: &str = r#"#!/bin/sh
 while [ -e "$0" ]; do sleep 0.1; done &
 echo "come in by $(cat "$1") $BESSEMER_NETWORK_CHANGES"
 "#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_way_in_is_told_while_the_server_stays() {
+async fn reports_login_instructions_while_server_runs() {
     let conductor = Conductor::start(7);
     let api = Api::start(&conductor);
     let mut machine = Machine::new(4 * MIB);

@@ -9,11 +9,10 @@ use bessemer_image::pack::{BLOCK_BYTES, BlockDigest, CHUNK_BYTES, ChunkIndex};
 /// Blocks in a chunk.
 const CHUNK_BLOCKS: usize = CHUNK_BYTES / BLOCK_BYTES;
 
-/// The place of a block that was not found.
+/// The position of a block that was not found.
 const NOWHERE: u32 = u32::MAX;
 
-/// What a request costs beside the blocks that it asks for. It is made to spare the network, which others use too, and not
-/// to save time.
+/// The overhead of a request. The goal is to reduce traffic on a shared network, not to save time.
 const REQUEST_COST_BYTES: usize = BLOCK_BYTES;
 
 /// Takes 20 bytes for each block.
@@ -21,21 +20,21 @@ const REQUEST_COST_BYTES: usize = BLOCK_BYTES;
 pub(super) struct Index {
     /// The blocks of each chunk, in their order.
     chunks: BTreeMap<u64, Vec<BlockDigest>>,
-    /// Each block once, sorted, and where on the disk it is, counted in blocks.
+    /// The sorted, unique digests, and the disk position of each, in blocks.
     digests: Vec<BlockDigest>,
     places: Vec<AtomicU32>,
 }
 
-/// How to put a chunk together. What neither names is zero.
+/// Instructions for assembling a chunk. Ranges in neither list are zero.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Recipe {
-    /// What the disk holds.
+    /// Ranges to copy from the disk.
     pub(super) old: Vec<Piece>,
-    /// What it does not, as ranges of the chunk's bytes.
+    /// Byte ranges of the chunk to download.
     pub(super) new: Vec<Range<usize>>,
 }
 
-/// Bytes of the disk that belong into a chunk.
+/// A disk range to copy into a chunk.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Piece {
     pub(super) into: Range<usize>,
@@ -43,7 +42,6 @@ pub(super) struct Piece {
 }
 
 impl Index {
-    /// Of chunks with these blocks.
     pub(super) fn new(chunks: BTreeMap<u64, Vec<BlockDigest>>) -> Self {
         let mut digests: Vec<_> =
             chunks.values().flatten().copied().filter(|it| *it != BlockDigest::ZERO).collect();
@@ -58,14 +56,15 @@ impl Index {
         self.digests.binary_search(&digest).is_ok()
     }
 
-    /// Takes note of the blocks of a chunk's place on the disk.
+    /// Records the blocks that the disk holds at a chunk's position.
     pub(super) fn add(&self, index: ChunkIndex, content: &[u8]) {
         for (number, block) in content.chunks(BLOCK_BYTES).enumerate() {
             let place = index.0 * CHUNK_BLOCKS as u64 + number as u64;
             if let Ok(found) = self.digests.binary_search(&BlockDigest::of(block))
                 && let Ok(place) = u32::try_from(place)
             {
-                // The first of several, whoever comes first: places at random would make chunks wait for each other.
+                // Always choose the lowest position, regardless of thread timing. Arbitrary
+                // positions would create dependency cycles between chunks.
                 self.places[found].fetch_min(place, Ordering::Relaxed);
             }
         }
@@ -77,8 +76,8 @@ impl Index {
         (place != NOWHERE).then_some(u64::from(place))
     }
 
-    /// The chunks, each with those at whose places its blocks are, but for those that are better fetched whole: their frames
-    /// have so many bytes.
+    /// Maps each chunk to the chunk positions that it reads from. Omits chunks that are cheaper to
+    /// fetch whole, judging by `frame_bytes`.
     pub(super) fn parts(&self, frame_bytes: impl Fn(u64) -> usize) -> BTreeMap<u64, BTreeSet<u64>> {
         let worthwhile = self.chunks.keys().filter_map(|&chunk| {
             let recipe = self.recipe(chunk);
@@ -88,7 +87,6 @@ impl Index {
         worthwhile.collect()
     }
 
-    /// How a chunk is put together.
     pub(super) fn recipe(&self, chunk: u64) -> Recipe {
         let mut recipe = Recipe::default();
         for (number, digest) in self.chunks[&chunk].iter().enumerate() {
@@ -116,7 +114,7 @@ impl Recipe {
         }
     }
 
-    /// What lies between two new blocks comes with them where that costs less than another request.
+    /// Adds a range to download, merging across a gap that costs less than another request.
     fn fetch(&mut self, into: Range<usize>) {
         match self.new.last_mut() {
             Some(last) if into.start - last.end <= REQUEST_COST_BYTES => last.end = into.end,
@@ -124,7 +122,7 @@ impl Recipe {
         }
     }
 
-    /// The chunks at whose places the blocks are.
+    /// The chunk positions that this recipe reads from.
     fn chunks(&self) -> BTreeSet<u64> {
         let chunk = |at: u64| ChunkIndex::at(at).0;
         let ranges = self.old.iter().map(|piece| {
@@ -138,7 +136,7 @@ impl Recipe {
 mod tests {
     use super::*;
 
-    /// A chunk whose blocks are filled with these bytes, and zeros behind them.
+    /// A chunk whose blocks are filled with these bytes, followed by zeros.
     fn chunk(blocks: &[u8]) -> Vec<u8> {
         let mut raw: Vec<u8> =
             blocks.iter().flat_map(|byte| std::iter::repeat_n(*byte, BLOCK_BYTES)).collect();
@@ -156,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_is_made_of_what_the_disk_holds_what_is_new_and_zeros() {
+    fn recipe_combines_old_new_and_zero_blocks() {
         let index = index(&[(5, &[1, 2, 3, 0, 9, 4])]);
         index.add(ChunkIndex(7), &chunk(&[8, 1, 2, 3, 4]));
         let at = |block: u64| (7 * CHUNK_BLOCKS as u64 + block) * BLOCK_BYTES as u64;
@@ -173,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn new_blocks_close_to_each_other_are_one_request() {
+    fn merges_nearby_new_blocks_into_one_request() {
         let mut content = vec![1; 30];
         for new in [2, 3, 5, 8, 20] {
             content[new] = 100 + new as u8;
@@ -184,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_that_is_mostly_new_is_fetched_whole() {
+    fn fetches_mostly_new_chunk_whole() {
         let index = index(&[(0, &[1, 2, 3]), (1, &[1, 1, 1])]);
         index.add(ChunkIndex(4), &chunk(&[1]));
         let worthwhile = |frame_bytes| index.parts(|_| frame_bytes).into_keys().collect::<Vec<_>>();

@@ -1,10 +1,11 @@
-//! Blocks of the image that the disk holds at other places. The next version of an image has most files of the one before;
-//! but a file that has grown moves all that is behind it, so that hardly a chunk is the same, and hardly a block is new.
+//! Reuses image blocks that the disk holds at other offsets. A new version of an image has most
+//! files of the previous one, but a grown file shifts all later data, so most chunks differ
+//! although few blocks are new.
 //!
-//! The image caches have lists of the blocks of each chunk. What the disk holds of the missing ones is put together from
-//! there, in an order in which nothing is overwritten that is still to be read; what is new comes from the raw view of
-//! the image. Nothing of this is trusted, as a chunk counts when it is right as a whole; and nothing of it has to succeed, as chunks
-//! that are left are fetched like all others.
+//! The image caches list each chunk's blocks. Missing chunks are assembled from the disk, in an
+//! order that never overwrites data still to be read, and new blocks come from the image's raw
+//! view. Every assembled chunk is verified. This is best effort: the remaining chunks are fetched
+//! normally.
 
 mod index;
 mod order;
@@ -19,7 +20,7 @@ use bessemer_image::pack::{
 };
 
 use self::index::{Index, Recipe};
-use super::server::Trouble;
+use super::server::FetchError;
 use super::source::Sources;
 use crate::disk::{AlignedBuffer, OpenDisk};
 use crate::task::{TaskError, blocking};
@@ -27,38 +28,39 @@ use crate::task::{TaskError, blocking};
 /// Fewer chunks than these are not worth a search.
 const CHUNKS_MIN: usize = 16;
 
-/// Chunks that are searched for at the most: their blocks take 20 MiB of memory.
+/// The maximum number of chunks to search for. Their index takes 20 MiB.
 pub(super) const CHUNKS_MAX: usize = 4096;
 
-/// Places of the disk that are looked at first, to learn whether it holds anything of the image.
+/// The number of disk samples that decide whether a search is worthwhile.
 const SAMPLES: usize = 32;
 
-/// How much is read at each of them, in bytes.
 const SAMPLE_BYTES: usize = 16 * BLOCK_BYTES;
 
-/// One in so many blocks there has to be of the image for the search to go on.
+/// The search proceeds if at least one in this many sampled blocks belongs to the image.
 const WANTED_IN: usize = 16;
 
-/// Lists of so many chunks are fetched in one request, and those of so many that are not missing come with them.
+/// The maximum number of block lists per request, and the longest gap of unneeded lists that a
+/// request spans.
 const LISTS_AT_ONCE: usize = 256;
 const LISTS_BETWEEN: u64 = 8;
 
 /// Threads that read the disk.
 const THREADS: usize = 4;
 
-/// The chunks that can be put together, one after the other.
+/// Yields the chunks that can be assembled from the disk.
 pub(super) struct Moved {
     disk: Arc<OpenDisk>,
-    /// None when they failed once: what needs them is fetched whole, by who knows how to wait for them.
+    /// `None` after the first failure. Chunks that need new blocks are then left to the normal
+    /// download, which retries.
     sources: Option<Sources>,
     index: Index,
-    /// The next one is the last.
+    /// In reverse order.
     order: Vec<u64>,
 }
 
 impl Moved {
-    /// Looks for what `disk` holds of the chunks that are `missing`, [`CHUNKS_MAX`] at the most. None when that is nothing, or
-    /// cannot be told.
+    /// Searches `disk` for blocks of up to [`CHUNKS_MAX`] `missing` chunks. Returns `None` if it
+    /// finds nothing or cannot search.
     pub(super) async fn look(
         disk: &Arc<OpenDisk>,
         manifest: &Manifest,
@@ -76,7 +78,7 @@ impl Moved {
         }
         let lists = match fetch_lists(&sources, &missing).await {
             Ok(lists) => lists,
-            Err(Trouble::Task(error)) => return Err(error),
+            Err(FetchError::Task(error)) => return Err(error),
             Err(trouble) => {
                 tracing::info!(?trouble, "no block lists; moved data is downloaded");
                 return Ok(None);
@@ -101,8 +103,8 @@ impl Moved {
         Ok(Some(Self { disk: Arc::clone(disk), sources: Some(sources), index, order }))
     }
 
-    /// Puts the next chunk together in `raw`, unverified. Until the one after it is asked for, nothing may have been written
-    /// but the chunks before. None when there are no more.
+    /// Assembles the next chunk in `raw`, unverified, or returns `None` at the end. The caller may
+    /// write only chunks that were already returned.
     pub(super) async fn next(
         &mut self,
         raw: &mut Vec<u8>,
@@ -117,7 +119,7 @@ impl Moved {
                 content.resize(CHUNK_BYTES, 0);
                 for piece in recipe.old {
                     let mut blocks = AlignedBuffer::new(piece.into.len());
-                    // What cannot be read makes the chunk a wrong one, which is fetched whole.
+                    // After a read error the chunk fails verification and is fetched whole.
                     if disk.could_read_at(&mut blocks, piece.from_bytes) {
                         content[piece.into].copy_from_slice(&blocks);
                     }
@@ -133,7 +135,7 @@ impl Moved {
         Ok(None)
     }
 
-    /// What is new in a chunk, if it can be had.
+    /// Downloads a chunk's new ranges, or returns `None` if they are unavailable.
     async fn fetch(
         &mut self,
         index: ChunkIndex,
@@ -145,7 +147,7 @@ impl Moved {
             let start = index.raw_offset_bytes() + range.start as u64;
             match get(sources, "/raw", start, range.len()).await {
                 Ok(bytes) => new.push(bytes),
-                Err(Trouble::Task(error)) => return Err(error),
+                Err(FetchError::Task(error)) => return Err(error),
                 Err(trouble) => {
                     tracing::info!(
                         ?trouble,
@@ -159,11 +161,16 @@ impl Moved {
     }
 }
 
-/// Bytes of what the sources have at `path`.
-async fn get(sources: &Sources, path: &str, start: u64, length: usize) -> Result<Vec<u8>, Trouble> {
+/// Downloads a byte range of `path`.
+async fn get(
+    sources: &Sources,
+    path: &str,
+    start: u64,
+    length: usize,
+) -> Result<Vec<u8>, FetchError> {
     let mut body = sources.get(path, Some(start..start + length as u64), None).await?;
     if body.starts_at != start {
-        return Err(Trouble::passing("the server does not support range requests"));
+        return Err(FetchError::transient("the server does not support range requests"));
     }
     let mut bytes = Vec::with_capacity(length);
     body.read(length, &mut bytes).await?;
@@ -174,7 +181,7 @@ async fn get(sources: &Sources, path: &str, start: u64, length: usize) -> Result
 async fn fetch_lists(
     sources: &Sources,
     missing: &[Chunk],
-) -> Result<BTreeMap<u64, Vec<BlockDigest>>, Trouble> {
+) -> Result<BTreeMap<u64, Vec<BlockDigest>>, FetchError> {
     let mut lists = BTreeMap::new();
     let close = |one: &Chunk, next: &Chunk| next.index.0 - one.index.0 <= LISTS_BETWEEN;
     for chunks in missing.chunk_by(close).flat_map(|run| run.chunks(LISTS_AT_ONCE)) {
@@ -190,7 +197,7 @@ async fn fetch_lists(
     Ok(lists)
 }
 
-/// Some blocks at the places of some chunks, but no zeros.
+/// Samples the non-zero blocks at some of the chunk positions.
 fn sample(disk: &OpenDisk, places: &[ChunkIndex]) -> Vec<BlockDigest> {
     let mut buffer = AlignedBuffer::new(SAMPLE_BYTES);
     let mut digests = Vec::new();
@@ -203,7 +210,7 @@ fn sample(disk: &OpenDisk, places: &[ChunkIndex]) -> Vec<BlockDigest> {
     digests
 }
 
-/// Reads the places of the missing chunks, where an earlier version's were too, and notes which blocks are there.
+/// Indexes the blocks at the positions of the missing chunks, where the previous version's data is.
 fn search(disk: &OpenDisk, places: &[ChunkIndex], index: &Index) {
     let next = AtomicUsize::new(0);
     let read = || {

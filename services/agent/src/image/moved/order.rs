@@ -1,11 +1,11 @@
-//! In which order chunks can be put together from each other.
+//! Dependency ordering for assembling chunks in place.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Orders chunks, each with those that it is put together from, so that none is overwritten before all that is read from it
-/// was. Where chunks wait for each other in a circle, some are left out.
+/// Orders chunks so that none is overwritten before all reads from it. `parts` maps a chunk to
+/// those it reads from. Cycles are broken by omitting chunks.
 pub(super) fn order(parts: &BTreeMap<u64, BTreeSet<u64>>) -> Vec<u64> {
-    // Who is still to read from a chunk.
+    // The pending readers of each chunk.
     let mut readers: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
     for (&chunk, from) in parts {
         for &part in from.iter().filter(|part| **part != chunk && parts.contains_key(part)) {
@@ -23,7 +23,7 @@ pub(super) fn order(parts: &BTreeMap<u64, BTreeSet<u64>>) -> Vec<u64> {
                 no_longer_reads(chunk, parts, &mut readers, &mut free);
             }
         }
-        // The circle is opened where that costs the fewest.
+        // Break the cycle at the chunk with the fewest readers.
         let count = |chunk: &u64| readers.get(chunk).map_or(0, BTreeSet::len);
         let Some(opened) = left.iter().copied().min_by_key(count) else { return order };
         for reader in readers.remove(&opened).unwrap_or_default() {
@@ -34,7 +34,7 @@ pub(super) fn order(parts: &BTreeMap<u64, BTreeSet<u64>>) -> Vec<u64> {
     }
 }
 
-/// Frees what only `chunk` was still to read from.
+/// Frees the chunks whose last pending reader was `chunk`.
 fn no_longer_reads(
     chunk: u64,
     parts: &BTreeMap<u64, BTreeSet<u64>>,
@@ -60,7 +60,7 @@ mod tests {
         of.iter().map(|(chunk, from)| (*chunk, from.iter().copied().collect())).collect()
     }
 
-    /// Every chunk that is in the order reads only what none before it has overwritten.
+    /// Asserts that no chunk reads from one that was already overwritten.
     fn check(parts: &BTreeMap<u64, BTreeSet<u64>>, order: &[u64]) {
         for (place, chunk) in order.iter().enumerate() {
             let overwritten = &order[..place];
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn what_moved_one_way_is_all_put_together() {
+    fn orders_all_chunks_after_one_way_shift() {
         let later = parts(&[(1, &[0, 1]), (2, &[1, 2]), (3, &[2, 3]), (4, &[3, 9])]);
         let earlier = parts(&[(1, &[1, 2]), (2, &[2, 3]), (3, &[3, 4]), (4, &[4, 5])]);
         for parts in [later, earlier] {
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_costs_one_chunk() {
+    fn breaks_cycle_by_omitting_one_chunk() {
         let circle = parts(&[(1, &[2]), (2, &[3]), (3, &[1]), (7, &[7])]);
         let order = order(&circle);
         assert_eq!(order.len(), 3, "{order:?}");
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_read_that_is_overwritten_whatever_moved_where() {
+    fn order_never_reads_overwritten_chunk() {
         let mut state = 1_u64;
         let mut random = move |below: u64| {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

@@ -3,7 +3,7 @@
 use super::raw::digest_of;
 use super::*;
 
-/// The disk as an image of a format, in QEMU's words.
+/// Converts a raw disk with `qemu-img`.
 fn converted(raw: &[u8], format: &str, options: &[&str]) -> Vec<u8> {
     let directory = tempfile::tempdir().unwrap();
     let (disk, image) = (directory.path().join("disk"), directory.path().join("image"));
@@ -28,7 +28,7 @@ fn task(origin: &Origin, image: &[u8], disk_format: &str) -> WriteImageTask {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn images_of_all_formats_are_decoded_from_their_origin() {
+async fn decodes_all_formats_from_origin() {
     let raw = partitioned_image(40);
     for (format, name, options) in [
         ("qcow2", "qcow2", [].as_slice()),
@@ -45,7 +45,7 @@ async fn images_of_all_formats_are_decoded_from_their_origin() {
         let report = write_to(disk.path(), task(&origin, &image, name)).await.unwrap();
         assert_holds(disk.path(), &raw);
         assert_eq!(report.image_bytes, raw.len() as u64, "{format} {options:?}");
-        // Once to verify it, and once to decode it, and what was on its way when a table was looked at in between.
+        // The image is read to verify and to decode it, and seeks to tables discard data in flight.
         let image_bytes = image.len() as u64;
         assert!(report.wire_bytes >= image_bytes, "{format} {options:?}: {report:?}");
         run("sgdisk", &["--verify"], disk.path());
@@ -53,11 +53,11 @@ async fn images_of_all_formats_are_decoded_from_their_origin() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_decoded_image_goes_on_after_lost_connections() {
+async fn decoding_resumes_after_lost_connections() {
     let raw = partitioned_image(40);
     let image = converted(&raw, "qcow2", &[]);
     let origin = Origin::start([("/image", image.clone())]).await;
-    // Of the first reading, and of the second.
+    // Interrupt both passes.
     let cuts = [3 * MIB + 11, image.len(), 5 * MIB, 77, 2 * MIB];
     origin.add_faults(cuts.map(Fault::CutAfter));
     let disk = used_disk(40);
@@ -65,9 +65,9 @@ async fn a_decoded_image_goes_on_after_lost_connections() {
     assert_holds(disk.path(), &raw);
 }
 
-/// Nothing has been written when it is found out.
+/// The error is detected before the first write.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_image_that_is_not_right_leaves_the_disk_as_it_was() {
+async fn rejects_invalid_image_before_writing() {
     let raw = partitioned_image(20);
     let whole = converted(&raw, "qcow2", &[]);
     let damaged = {
@@ -89,7 +89,7 @@ async fn an_image_that_is_not_right_leaves_the_disk_as_it_was() {
         assert_eq!(error.reason(), reason, "{error}");
         assert!(std::fs::read(disk.path()).unwrap() == before, "{reason}: the disk was changed");
     }
-    // Its digest is right, its end is missing: known when it gets there, and no table is left.
+    // A truncated image with a matching digest fails during the write, and leaves no table.
     let origin = Origin::start([("/image", truncated.to_vec())]).await;
     let disk = used_disk(20);
     let error = write_to(disk.path(), task(&origin, truncated, "qcow2")).await.unwrap_err();
@@ -97,14 +97,14 @@ async fn an_image_that_is_not_right_leaves_the_disk_as_it_was() {
     assert!(!has_table(disk.path()));
 }
 
-/// A server that sends something else when it is asked again: it is asked once more, and nothing of that is written.
+/// Data that differs in the second pass is refetched and never written.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_not_verified_is_not_written() {
+async fn never_writes_unverified_data() {
     let raw = partitioned_image(20);
     let image = converted(&raw, "qcow2", &[]);
     let origin = Origin::start([("/image", image.clone())]).await;
     let disk = used_disk(20);
-    // In the second reading, which is by ranges.
+    // Only the second pass uses ranges.
     origin.damage_ranges("/image", 3 * MIB, 1);
     write_to(disk.path(), task(&origin, &image, "qcow2")).await.unwrap();
     assert_holds(disk.path(), &raw);

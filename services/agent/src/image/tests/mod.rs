@@ -1,4 +1,4 @@
-//! Images from a server that cuts, damages and refuses, onto disks that are files.
+//! Writes images from a fault-injecting server to file-backed disks.
 
 mod decoded;
 mod origin;
@@ -35,7 +35,7 @@ const MIB: usize = 1 << 20;
 /// How long a write may take before the test calls it stuck.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A prepared image and what it was made of.
+/// A prepared image and its raw content.
 struct Prepared {
     raw: Vec<u8>,
     manifest: Manifest,
@@ -60,7 +60,7 @@ impl Prepared {
         Origin::start([("/manifest", manifest), ("/pack", self.pack.clone())]).await
     }
 
-    /// The same from a server that has everything that an image cache has.
+    /// Serves all the endpoints that an image cache has for an image.
     async fn serve_all(&self) -> Origin {
         let manifest = self.manifest.encoded().to_vec();
         let lists = self.raw.chunks(CHUNK_BYTES).flat_map(block_list).collect();
@@ -80,7 +80,7 @@ impl Prepared {
     }
 }
 
-/// Bytes that look random and always are the same.
+/// Deterministic pseudo-random bytes.
 fn noise(seed: u64, length: usize) -> Vec<u8> {
     let mut state = seed | 1;
     let words = std::iter::repeat_with(|| {
@@ -126,7 +126,7 @@ fn has_table(disk: &Path) -> bool {
     crate::partition::read(&OpenDisk::open(disk).unwrap()).unwrap().is_some()
 }
 
-/// A task of writing, and the ways to look at it.
+/// A running write task and its handles.
 struct Writing {
     urls: watch::Sender<Vec<String>>,
     relay: RelayLink,

@@ -12,21 +12,21 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::StreamExt;
 
-/// How much is sent in one piece, in bytes: small enough for cuts at any place.
+/// Small enough to cut a response at any point.
 const PIECE_BYTES: usize = 16 * 1024;
 
-/// What happens to one request.
+/// A fault injected into one request.
 #[derive(Debug, Clone)]
 pub(super) enum Fault {
-    /// The connection is lost after so many bytes of the body.
+    /// The connection is lost after this many bytes of the body.
     CutAfter(usize),
-    /// The body ends early, as if it were all.
+    /// The body ends early, without an error.
     ShortBy(usize),
-    /// This answer, with a `Retry-After` of no seconds.
+    /// Responds with this status and body, and a zero `Retry-After`.
     Status(u16, &'static str),
 }
 
-/// A request as it was answered.
+/// A served request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Served {
     pub(super) path: String,
@@ -38,16 +38,16 @@ struct Inner {
     files: BTreeMap<String, Bytes>,
     /// Applied to requests for the pack or the raw image, one each.
     faults: VecDeque<Fault>,
-    /// Bytes of a file that are flipped, so many times.
+    /// Bytes to flip, as (path, offset, remaining count).
     damage: Vec<(String, usize, u32)>,
-    /// Whether that is done only in answers to requests for ranges.
+    /// Whether `damage` applies only to range requests.
     damages_ranges_only: bool,
     served: Vec<Served>,
     knows_ranges: bool,
     watcher: Option<Watcher>,
 }
 
-/// Looks at the disk whenever the agent asks for data.
+/// A callback that inspects the disk on each data request.
 struct Watcher(Box<dyn Fn() + Send>);
 
 impl std::fmt::Debug for Watcher {
@@ -76,7 +76,7 @@ impl Origin {
         Self { url, inner }
     }
 
-    /// The next requests for data meet these faults, one each.
+    /// Queues one fault for each of the next data requests.
     pub(super) fn add_faults(&self, faults: impl IntoIterator<Item = Fault>) {
         self.inner.lock().unwrap().faults.extend(faults);
     }
@@ -86,13 +86,13 @@ impl Origin {
         self.inner.lock().unwrap().damage.push((path.to_owned(), offset, times));
     }
 
-    /// The same, but only who asks for a range gets it.
+    /// Like `damage`, for range requests only.
     pub(super) fn damage_ranges(&self, path: &str, offset: usize, times: u32) {
         self.inner.lock().unwrap().damages_ranges_only = true;
         self.damage(path, offset, times);
     }
 
-    /// Answers with whole files from now on.
+    /// Disables range support.
     pub(super) fn forget_ranges(&self) {
         self.inner.lock().unwrap().knows_ranges = false;
     }
@@ -102,7 +102,6 @@ impl Origin {
         self.inner.lock().unwrap().watcher = Some(Watcher(Box::new(watch)));
     }
 
-    /// What was sent so far.
     pub(super) fn served(&self) -> Vec<Served> {
         self.inner.lock().unwrap().served.clone()
     }

@@ -5,13 +5,13 @@ use uuid::Uuid;
 
 use super::*;
 
-/// Room for what is no data: the manifest, the frames of short zero runs that are read over.
+/// Allowance for the manifest and the frames of short zero runs.
 const OVERHEAD_BYTES: u64 = 16 * 1024;
 
-/// None, for the first request: it is for the chunk that is looked at before the disk is touched.
+/// Spares the first request, which fetches the chunk that is checked before any write.
 const NO_FAULT: Fault = Fault::ShortBy(0);
 
-/// What the server may have taken from the origin and not yet sent when it cuts a connection.
+/// Data that the server may have buffered but not sent when it cuts a connection.
 const UNSENT_BYTES: usize = MIB / 2;
 
 fn data_bytes(image: &Prepared) -> u64 {
@@ -20,7 +20,7 @@ fn data_bytes(image: &Prepared) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_image_is_written_whole_and_only_its_data_travels() {
+async fn writes_image_without_downloading_zeros() {
     let image = Prepared::of(partitioned_image(40));
     let origin = image.serve().await;
     let disk = used_disk(40);
@@ -36,7 +36,7 @@ async fn an_image_is_written_whole_and_only_its_data_travels() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_length_of_an_image_may_be_anything() {
+async fn writes_image_of_any_length() {
     for length in [1, 511, 4096, MIB, MIB + 1, 2 * MIB, 3 * MIB + 777] {
         let image = Prepared::of(noise(7, length));
         let origin = image.serve().await;
@@ -47,7 +47,7 @@ async fn the_length_of_an_image_may_be_anything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_a_larger_disk_the_backup_table_moves_to_its_end() {
+async fn moves_backup_gpt_to_end_of_larger_disk() {
     let image = Prepared::of(partitioned_image(20));
     let origin = image.serve().await;
     let disk = used_disk(50);
@@ -59,12 +59,12 @@ async fn on_a_larger_disk_the_backup_table_moves_to_its_end() {
     let dump = run("sfdisk", &["--dump"], disk.path());
     assert!(dump.contains("name=\"root\""), "{dump}");
     let content = std::fs::read(disk.path()).unwrap();
-    // All but the two tables is the image's.
+    // The disk matches the image outside the two tables.
     assert!(content[34 * 512..19 * MIB] == image.raw[34 * 512..19 * MIB]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_image_that_does_not_fit_is_refused_before_anything_is_touched() {
+async fn rejects_oversized_image_before_writing() {
     let image = Prepared::of(partitioned_image(20));
     let origin = image.serve().await;
     let disk = used_disk(19);
@@ -96,7 +96,8 @@ async fn lost_connections_cost_a_chunk_each_and_never_leave_a_table() {
             .chunks(8)
             .map(|place| u64::from_le_bytes(place.try_into().unwrap()) as usize % (2 * MIB))
             .collect();
-        // At most one of the 20 chunks with data arrives before each cut. An answer that is short leaves too little to cut.
+        // At most one of the 20 chunks with data arrives before each cut. A short response leaves
+        // too little to cut.
         let (last, cuts) = places.split_last().unwrap();
         origin.add_faults([NO_FAULT]);
         origin.add_faults(cuts.iter().copied().map(Fault::CutAfter));
@@ -119,7 +120,7 @@ async fn lost_connections_cost_a_chunk_each_and_never_leave_a_table() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_chunk_is_refused_and_fetched_again() {
+async fn refetches_corrupt_chunk() {
     let image = Prepared::of(partitioned_image(30));
     let origin = image.serve().await;
     for (index, times) in [(1, 1), (4, 1), (10, 3)] {
@@ -136,7 +137,7 @@ async fn a_damaged_chunk_is_refused_and_fetched_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_chunk_that_is_always_damaged_fails_the_task_and_is_never_written() {
+async fn fails_on_persistently_corrupt_chunk_without_writing_it() {
     let image = Prepared::of(partitioned_image(30));
     let origin = image.serve().await;
     let chunk = image.manifest.chunk(ChunkIndex(4)).unwrap();
@@ -155,7 +156,7 @@ async fn a_chunk_that_is_always_damaged_fails_the_task_and_is_never_written() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_source_serves_what_one_cannot() {
+async fn fails_over_to_another_source() {
     let image = Prepared::of(partitioned_image(30));
     let (bad, good) = (image.serve().await, image.serve().await);
     let chunk = image.manifest.chunk(ChunkIndex(4)).unwrap();
@@ -164,7 +165,7 @@ async fn another_source_serves_what_one_cannot() {
     write_to(disk.path(), image.task(&[&bad, &good])).await.unwrap();
     assert_holds(disk.path(), &image.raw);
 
-    // One that is gone, and one that has given up.
+    // One server is unreachable, and one reports a permanent error.
     let given_up = image.serve().await;
     let verdict = r#"{"reason":"PACK_LOST","message":"no source"}"#;
     given_up.add_faults(std::iter::repeat_n(Fault::Status(410, verdict), 2));
@@ -176,11 +177,11 @@ async fn another_source_serves_what_one_cannot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cache_that_heals_is_waited_for_and_one_that_cannot_is_believed() {
+async fn waits_for_repair_and_fails_on_permanent_corruption() {
     let image = Prepared::of(partitioned_image(30));
     let origin = image.serve().await;
-    let passing = [Fault::Status(503, ""), Fault::CutAfter(100), Fault::Status(502, "proxy")];
-    origin.add_faults(std::iter::once(NO_FAULT).chain(passing));
+    let transient = [Fault::Status(503, ""), Fault::CutAfter(100), Fault::Status(502, "proxy")];
+    origin.add_faults(std::iter::once(NO_FAULT).chain(transient));
     let disk = used_disk(30);
     write_to(disk.path(), image.task(&[&origin])).await.unwrap();
     assert_holds(disk.path(), &image.raw);
@@ -194,7 +195,7 @@ async fn a_cache_that_heals_is_waited_for_and_one_that_cannot_is_believed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_manifest_of_another_image_is_refused() {
+async fn rejects_manifest_of_other_image() {
     let (image, other) = (Prepared::of(partitioned_image(20)), Prepared::of(noise(3, 20 * MIB)));
     let origin = other.serve().await;
     let disk = used_disk(20);
@@ -204,7 +205,7 @@ async fn a_manifest_of_another_image_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stopped_write_leaves_no_table_and_is_resumed_where_it_was() {
+async fn cancelled_write_leaves_no_table_and_resumes() {
     let image = Prepared::of(partitioned_image(120));
     let origin = image.serve().await;
     let disk = used_disk(120);
@@ -213,7 +214,7 @@ async fn a_stopped_write_leaves_no_table_and_is_resumed_where_it_was() {
     origin.add_faults([NO_FAULT, Fault::CutAfter(half)]);
     origin.add_faults(std::iter::repeat_n(Fault::Status(503, ""), 1000));
     let writing = begin(disk.path(), image.task(&[&origin]), false);
-    // What is empty, 80 MiB, may all be done before what is not.
+    // The 80 MiB of zeros may all finish before any data.
     let reached = async {
         while writing.meter.done_bytes() < 88 * MIB as u64 {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -224,7 +225,7 @@ async fn a_stopped_write_leaves_no_table_and_is_resumed_where_it_was() {
     let error = writing.work.await.unwrap().unwrap_err();
     assert_eq!(error.reason(), "CANCELLED");
     assert!(!has_table(disk.path()));
-    // Somebody else writes to a chunk that was right.
+    // Corrupt a chunk that was already written.
     let mut content = std::fs::read(disk.path()).unwrap();
     content[4 * MIB + 5] ^= 1;
     std::fs::write(disk.path(), content).unwrap();
@@ -239,7 +240,7 @@ async fn a_stopped_write_leaves_no_table_and_is_resumed_where_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn wrong_tasks_are_named() {
+async fn rejects_invalid_tasks() {
     let image = Prepared::of(noise(3, MIB));
     let origin = image.serve().await;
     let disk = used_disk(5);
@@ -264,9 +265,9 @@ async fn wrong_tasks_are_named() {
     }
 }
 
-/// The next version of an image is in large part the one before. So is the same image again.
+/// Covers both a new version of an image and the same image again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_disk_holds_already_does_not_travel() {
+async fn skips_chunks_already_on_disk() {
     let before = Prepared::of(noise(5, 150 * MIB));
     let mut raw = before.raw.clone();
     for changed in [20 * MIB, 21 * MIB, 99 * MIB + 4096] {
@@ -274,7 +275,7 @@ async fn what_the_disk_holds_already_does_not_travel() {
     }
     let after = Prepared::of(raw);
     let disk = used_disk(150);
-    // Both ends are wiped and written anew, and what changed is.
+    // Both ends and the changed chunks are rewritten.
     let anew_bytes = 5 * MIB as u64;
     for (image, most_bytes) in [
         (&before, u64::MAX),
@@ -289,19 +290,19 @@ async fn what_the_disk_holds_already_does_not_travel() {
     }
 }
 
-/// Files of the next version have grown, so all that is behind them has moved.
+/// Files have grown in the new version, which shifts all later data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_disk_holds_elsewhere_does_not_travel_either() {
+async fn reuses_moved_blocks() {
     let before = Prepared::of(noise(5, 100 * MIB));
     let mut grown = before.raw.clone();
     for place in [70 * MIB + 8192, 20 * MIB] {
         grown.splice(place..place, noise(place as u64, 3 * 4096));
     }
-    // And a part that has shrunk: the other direction.
+    // Also shift in the other direction.
     grown.drain(40 * MIB..40 * MIB + 5 * 4096);
     grown.truncate(100 * MIB);
     let grown_bytes = grown.len();
-    // Two halves that have changed places wait for each other.
+    // Swapped halves create dependency cycles.
     let mut swapped = before.raw.clone();
     swapped.rotate_left(50 * MIB);
     for (after, most_bytes) in [(grown, 8 * MIB), (swapped, 60 * MIB)] {
@@ -311,7 +312,7 @@ async fn what_the_disk_holds_elsewhere_does_not_travel_either() {
 
         let image = Prepared::of(after);
         let origin = image.serve_all().await;
-        // A block that arrives damaged costs its chunk.
+        // A corrupt block causes its whole chunk to be fetched.
         origin.damage("/raw", 20 * MIB + 100, 1);
         let report = write_to(disk.path(), image.task(&[&origin])).await.unwrap();
 
@@ -321,9 +322,9 @@ async fn what_the_disk_holds_elsewhere_does_not_travel_either() {
     }
 }
 
-/// Half of the old content is another's: the rest is found behind a long stretch that is wrong.
+/// Half of the disk was overwritten, so the matching chunks follow a long run of mismatches.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_left_of_an_image_is_found_wherever_it_is() {
+async fn finds_matching_chunks_after_long_mismatch() {
     let image = Prepared::of(noise(5, 200 * MIB));
     let disk = used_disk(200);
     let mut content = std::fs::read(disk.path()).unwrap();
@@ -361,15 +362,15 @@ fn image_for_large_sectors() -> Vec<u8> {
     std::fs::read(file.path()).unwrap()
 }
 
-/// The disk would be searched for a table where the image has none.
+/// The partition table would be at the wrong offset for this disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_image_for_other_sectors_is_refused_before_the_disk_is_touched() {
+async fn rejects_wrong_sector_size_before_writing() {
     for (raw, image_sectors, disk_sectors) in
         [(partitioned_image(4), 512, 4096), (image_for_large_sectors(), 4096, 512)]
     {
         let image = Prepared::of(raw);
         let origin = image.serve().await;
-        // A damaged answer is not what the image says.
+        // A corrupt response must not affect the check.
         origin.damage("/pack", 100, 1);
         let disk = used_disk(5);
         let before = std::fs::read(disk.path()).unwrap();
@@ -383,14 +384,14 @@ async fn an_image_for_other_sectors_is_refused_before_the_disk_is_touched() {
     }
 }
 
-/// To write to sectors that cannot be read is what mends them.
+/// Writing repairs unreadable sectors.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_cannot_be_read_is_written_all_the_same() {
+async fn writes_to_unreadable_disk() {
     let image = Prepared::of(noise(5, 30 * MIB));
     let origin = image.serve_all().await;
     let disk = used_disk(30);
     let open = OpenDisk::open(disk.path()).unwrap();
-    // Behind its end nothing can be read, and all can be written.
+    // Past the end of a file, reads fail and writes succeed.
     disk.as_file().set_len(0).unwrap();
 
     write_to_open(open, &image, &origin).await.unwrap();
@@ -398,9 +399,9 @@ async fn a_disk_that_cannot_be_read_is_written_all_the_same() {
     assert_holds(disk.path(), &image.raw);
 }
 
-/// The only cache that the agent knows dies in the middle; the conductor tells it of another one.
+/// The only cache that the agent knows dies in the middle; the conductor announces another one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_goes_on_at_a_server_that_the_agent_is_told_of_later() {
+async fn resumes_at_newly_announced_server() {
     let image = Prepared::of(partitioned_image(60));
     let (first, second) = (image.serve().await, image.serve().await);
     let dead = std::iter::repeat_n(Fault::Status(503, "dead"), 100_000);
@@ -419,9 +420,9 @@ async fn a_write_goes_on_at_a_server_that_the_agent_is_told_of_later() {
     assert!(sent_again <= MIB as u64 + UNSENT_BYTES as u64, "{sent_again} bytes sent again");
 }
 
-/// Each server sends a part; what a lost one had begun comes from the other.
+/// Both servers contribute, and the survivor takes over the failed server's piece.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_share_the_work_and_a_lost_ones_part_goes_to_the_others() {
+async fn shares_work_and_reassigns_failed_servers_part() {
     let image = Prepared::of(noise(11, 320 * MIB));
     let (first, second) = (image.serve().await, image.serve().await);
     let dead = std::iter::repeat_n(Fault::Status(503, "dead"), 100_000);

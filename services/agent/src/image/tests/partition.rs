@@ -1,4 +1,4 @@
-//! Images of one file system, onto disks that are divided for them. What comes out is judged by the usual tools.
+//! Writes partition images, and checks the result with standard tools.
 
 use bessemer_proto::v1::PartitionLayout;
 
@@ -7,7 +7,7 @@ use crate::boot_loader::{self, Variables};
 
 const MIB_BYTES: u64 = 1 << 20;
 
-/// A root file system with what a distribution has in `/boot/efi`.
+/// A root file system with a typical `/boot/efi`.
 fn root_image(mebibytes: u64) -> Vec<u8> {
     let tree = tempfile::tempdir().unwrap();
     let write = |path: &str, content: &[u8]| {
@@ -44,7 +44,7 @@ fn empty_disk(mebibytes: u64) -> tempfile::NamedTempFile {
     disk
 }
 
-/// Where the partition named `name` is, in bytes, as sfdisk tells it.
+/// The byte range of the partition `name`, according to sfdisk.
 fn partition(disk: &Path, name: &str) -> std::ops::Range<u64> {
     let dump = run("sfdisk", &["--dump"], disk);
     let line = dump
@@ -77,7 +77,7 @@ fn cut_out(disk: &Path, range: std::ops::Range<u64>) -> tempfile::NamedTempFile 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_system_becomes_the_root_of_a_disk_that_boots() {
+async fn writes_partition_image_to_bootable_disk() {
     let image = Prepared::of(root_image(40));
     let origin = image.serve().await;
     let disk = empty_disk(2500);
@@ -131,7 +131,7 @@ async fn a_file_system_becomes_the_root_of_a_disk_that_boots() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn firmware_is_told_of_the_systems_own_loader() {
+async fn creates_boot_entry_for_installed_loader() {
     let image = Prepared::of(root_image(40));
     let origin = image.serve().await;
     let disk = empty_disk(1000);
@@ -146,9 +146,9 @@ async fn firmware_is_told_of_the_systems_own_loader() {
     assert!(entry.contains("debian") && entry.contains(r"\EFI\debian\shimx64.efi"), "{entry:?}");
 }
 
-/// It may be empty, or hold what mtools do not read: the disk is as it was asked for all the same.
+/// The partition may be empty or unreadable by mtools. The disk is still written as requested.
 #[test]
-fn a_system_partition_that_cannot_be_read_costs_no_more_than_the_entry() {
+fn skips_boot_entry_for_unreadable_esp() {
     let disk = empty_disk(100);
     run("sgdisk", &["--new=1:2048:0", "--typecode=1:ef00"], disk.path());
     let variables = tempfile::tempdir().unwrap();
@@ -159,7 +159,7 @@ fn a_system_partition_that_cannot_be_read_costs_no_more_than_the_entry() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_ephemeral_holds_is_kept_only_where_it_is() {
+async fn preserves_ephemeral_only_with_same_extent() {
     let image = Prepared::of(root_image(40));
     let origin = image.serve().await;
     let disk = empty_disk(3300);
@@ -194,7 +194,7 @@ async fn what_ephemeral_holds_is_kept_only_where_it_is() {
     assert_eq!(get(disk.path(), range.start + 100 * MIB_BYTES, 13), b"a user's data");
     assert_eq!(partition(disk.path(), "ephemeral0"), range);
 
-    // Another layout has it at the same place, but of another size.
+    // This layout has the same offset but a different size.
     let other = PartitionLayout { ephemeral_gb: 2, ..keep };
     let error = write_to(disk.path(), task(&image, &origin, other)).await.unwrap_err();
     assert_eq!(error.reason(), "EPHEMERAL_NOT_FOUND");
@@ -202,7 +202,7 @@ async fn what_ephemeral_holds_is_kept_only_where_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_work_is_refused_by_name() {
+async fn rejects_unusable_images_and_layouts() {
     let whole = Prepared::of(partitioned_image(20));
     let bare = Prepared::of(file_system(20, "ext4", None));
     let root = Prepared::of(root_image(40));
@@ -229,14 +229,14 @@ async fn what_cannot_work_is_refused_by_name() {
         assert_eq!(error.reason(), reason, "{error}");
         let is_there = get(disk.path(), 0, 14) == b"what was there";
         assert_eq!(is_there, is_untouched, "{error}");
-        // Nothing by which a machine would boot.
+        // The disk must not be bootable.
         assert!(crate::partition::read(&OpenDisk::open(disk.path()).unwrap()).unwrap().is_none());
     }
 }
 
-/// A boot loader's code behind the MBR happens to have the mark of a file system.
+/// Boot loader code after the MBR happens to match a file system signature.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_with_an_mbr_is_a_disk_whatever_its_gap_looks_like() {
+async fn ignores_file_system_signature_in_mbr_gap() {
     let mut raw = noise(3, 4 * MIB);
     raw[446..512].fill(0);
     raw[446..462].copy_from_slice(&[0x80, 0, 0, 0, 0x83, 0, 0, 0, 0, 8, 0, 0, 0, 8, 0, 0]);
@@ -250,7 +250,7 @@ async fn a_disk_with_an_mbr_is_a_disk_whatever_its_gap_looks_like() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_raw_image_goes_to_the_root_partition_as_well() {
+async fn writes_raw_image_to_root_partition() {
     let image = root_image(40);
     let origin = Origin::start([("/raw", image.clone())]).await;
     let task = WriteImageTask {

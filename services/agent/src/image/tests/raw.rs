@@ -12,7 +12,7 @@ pub(super) fn task(origin: &Origin, digest: Digest) -> WriteImageTask {
     let raw = RawSource {
         url: format!("{}/raw", origin.url),
         hash_algo: digest.algorithm().to_string(),
-        // Either case is the same.
+        // Digests are case-insensitive.
         hash_value: digest.to_string().to_uppercase(),
         disk_format: "raw".to_owned(),
     };
@@ -20,7 +20,7 @@ pub(super) fn task(origin: &Origin, digest: Digest) -> WriteImageTask {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_raw_image_is_written_and_checked() {
+async fn writes_and_verifies_raw_image() {
     let raw = partitioned_image(20);
     let origin = Origin::start([("/raw", raw.clone())]).await;
     for algorithm in Algorithm::ALL {
@@ -35,7 +35,7 @@ async fn a_raw_image_is_written_and_checked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_length_will_do() {
+async fn writes_image_of_any_length() {
     for length in [1, 4096, MIB, MIB + 1, 3 * MIB + 777] {
         let raw = noise(5, length);
         let origin = Origin::start([("/raw", raw.clone())]).await;
@@ -47,7 +47,7 @@ async fn any_length_will_do() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wrong_digest_leaves_no_table() {
+async fn wrong_digest_leaves_no_table() {
     let raw = partitioned_image(20);
     let origin = Origin::start([("/raw", raw.clone())]).await;
     origin.damage("/raw", 7 * MIB, 1);
@@ -69,7 +69,7 @@ async fn lost_connections_are_resumed_by_range() {
     let path = disk.path().to_owned();
     let first = std::sync::atomic::AtomicBool::new(true);
     origin.watch(move || {
-        // The first request is made before the disk is touched: it tells the image's size.
+        // The first request is made before the disk is touched: it returns the image's size.
         let is_first = first.swap(false, std::sync::atomic::Ordering::Relaxed);
         assert_eq!(has_table(&path), is_first);
     });
@@ -84,7 +84,7 @@ async fn lost_connections_are_resumed_by_range() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_origin_without_ranges_is_read_again_from_the_start() {
+async fn restarts_download_without_range_support() {
     let raw = partitioned_image(20);
     let origin = Origin::start([("/raw", raw.clone())]).await;
     origin.forget_ranges();
@@ -98,7 +98,7 @@ async fn an_origin_without_ranges_is_read_again_from_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_raw_image_larger_than_the_disk_is_refused_untouched() {
+async fn rejects_oversized_image_before_writing() {
     let raw = noise(1, 6 * MIB);
     let origin = Origin::start([("/raw", raw.clone())]).await;
     let disk = used_disk(5);
@@ -108,9 +108,9 @@ async fn a_raw_image_larger_than_the_disk_is_refused_untouched() {
     assert!(has_table(disk.path()));
 }
 
-/// Its digest is right, and all the same it is not what it was said to be.
+/// The digest matches, but the declared format does not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_container_of_an_image_is_refused_before_anything_of_it_is_written() {
+async fn rejects_non_raw_content_before_writing() {
     for (mark, name, reason) in [
         (b"QFI\xfb\0\0\0\x03".as_slice(), "qcow2", "IMAGE_FORMAT_MISMATCH"),
         (b"\x1f\x8b", "gzip", "IMAGE_FORMAT_UNSUPPORTED"),

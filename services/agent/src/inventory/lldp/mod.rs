@@ -118,7 +118,7 @@ mod tests {
     const FRAME: &[u8] = b"\x02\x07\x04\x00\x1c\x73\x00\x00\x99\x04\x0b\x05Ethernet12\x06\x02\x00\x78\x0a\x05leaf1\xfe\x06\x00\x80\xc2\x01\x01\xe8\x00\x00";
 
     #[test]
-    fn an_announcement_is_parsed_and_a_cut_one_does_not_panic() {
+    fn parses_frame_and_tolerates_truncation() {
         let expected = Neighbour {
             chassis_id: "00:1c:73:00:00:99".to_owned(),
             port_id: "Ethernet12".to_owned(),

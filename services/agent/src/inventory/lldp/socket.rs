@@ -54,7 +54,7 @@ impl Socket {
         }
     }
 
-    /// Has an interface accept the frames.
+    /// Joins the LLDP multicast group on an interface.
     pub(super) fn join(&self, index: i32) -> io::Result<()> {
         let request = libc::packet_mreq {
             mr_ifindex: index,
