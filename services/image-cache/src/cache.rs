@@ -31,7 +31,7 @@ use crate::uploads::Uploads;
 /// again within it.
 const ABANDON_AFTER: Duration = Duration::from_secs(15);
 
-/// What all parts of the cache work on.
+/// State shared by all parts of the cache.
 pub(crate) struct Shared {
     pub(crate) config: Config,
     pub(crate) base_url: String,
@@ -45,7 +45,7 @@ pub(crate) struct Shared {
     pub(crate) origins: Arc<Origins>,
     pub(crate) replicas: Replicas,
     pub(crate) shares: Shares,
-    /// What permits to read may be signed with; without any, everybody may read.
+    /// The keys that verify permits. If empty, reads need no permit.
     pub(crate) permit_keys: Vec<PermitKey>,
     pub(crate) metrics: Metrics,
     pub(crate) jobs: Jobs,
@@ -65,7 +65,7 @@ impl Shared {
     ) -> std::io::Result<Arc<Self>> {
         let layout = Layout::open(&config.data_dir)?;
         let catalogue = Catalogue::open(layout.clone(), Retention::new(&config))?;
-        // The limits may be lower than they were.
+        // The limits may have been lowered since the last run.
         catalogue.sweep()?;
         let shares =
             Shares::new(config.send_limit_bytes_per_second, config.client_limit_bytes_per_second);
@@ -91,7 +91,7 @@ impl Shared {
         }))
     }
 
-    /// Finds a prepared image, joins a preparation in progress, or starts one, with chunks of a zstd level.
+    /// Finds a prepared image, joins a preparation in progress, or starts one at zstd `level`.
     pub(crate) async fn prepare(
         self: &Arc<Self>,
         mut request: Request,
@@ -140,7 +140,7 @@ impl Shared {
         let progress = preparation.progress.clone();
         self.tasks.spawn(async move {
             let begun = Instant::now();
-            // In a task of its own, so that a panic is an outcome too.
+            // Use a separate task, so that a panic becomes an error outcome.
             let run = this.tasks.spawn(Arc::clone(&this).run(preparation));
             let outcome = run.await.unwrap_or(Err(PrepareError::Lost));
             match &outcome {
@@ -180,9 +180,9 @@ impl Shared {
         }
     }
 
-    /// Has peers copy an image, unless they have it or it is itself a copy for one of them.
+    /// Replicates an image to peers, unless they have it or the request is itself a replication.
     pub(crate) fn spread(self: &Arc<Self>, entry: &Entry, request: &Request) {
-        // Without a digest a local file means something else on another machine.
+        // Without a digest, the same path may name other content on a peer.
         let is_elsewhere_too = entry.source_digest.is_some();
         if !request.is_copy && is_elsewhere_too && self.replicas.wants_copies(&entry.id) {
             let (this, entry) = (Arc::clone(self), entry.clone());
@@ -196,14 +196,14 @@ impl Shared {
         }
     }
 
-    /// What clients are told of an image: where it can be had, here first.
+    /// The image as returned to clients, with this cache's URL first.
     pub(crate) fn image(&self, entry: &Entry) -> v1::Image {
         let mut image = entry.to_proto(&self.base_url);
         image.urls.extend(self.replicas.holders_of(&entry.id));
         image
     }
 
-    /// Drops old images and downloads every now and then, until the cache stops.
+    /// Drops old images and downloads periodically, until the cache stops.
     pub(crate) async fn keep_sweeping(self: Arc<Self>) {
         let interval = Retention::new(&self.config).sweep_interval();
         while self.cancelled.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {

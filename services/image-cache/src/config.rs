@@ -1,4 +1,4 @@
-//! What an operator can set.
+//! The image cache's configuration.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -68,8 +68,8 @@ pub struct Config {
     pub tls: bessemer_runtime::tls::Config,
     /// Listen address of metrics and health checks; off if unset.
     pub metrics_listen: Option<SocketAddr>,
-    /// The program that decodes images, and does so when it finds the name that [`crate::is_decoder`] looks for. This
-    /// very one, unless the cache runs in one that does not ask that.
+    /// The decoder executable, which must check [`crate::is_decoder`] at startup. Defaults to the
+    /// current program; set it when the cache is embedded in a program without that check.
     #[serde(skip)]
     pub decoder_program: PathBuf,
     /// Logs and traces.
@@ -82,8 +82,9 @@ pub struct Config {
 /// link faster than they can decompress.
 pub const DEFAULT_COMPRESSION_LEVEL: i32 = 1;
 
-/// The level of packs made ahead, unless configured. Nobody waits, and every machine receives the bytes: a fifth of the speed of
-/// level 1 for a pack a tenth smaller. What the levels above gain is next to nothing in chunks of 1 MiB.
+/// The default level of prefetched packs. No deployment waits and every machine downloads the
+/// result, so a tenth less data is worth a fifth of level 1's speed. Higher levels gain little with
+/// 1 MiB chunks.
 const DEFAULT_PREFETCH_COMPRESSION_LEVEL: i32 = 6;
 
 impl Default for Config {
@@ -111,23 +112,23 @@ impl Default for Config {
             glance: None,
             tls: bessemer_runtime::tls::Config::default(),
             metrics_listen: None,
-            // The one that runs, also when its file was replaced since.
+            // The running executable, even if its file has been replaced.
             decoder_program: PathBuf::from("/proc/self/exe"),
             telemetry: bessemer_runtime::telemetry::Config::default(),
         }
     }
 }
 
-/// All that is wrong with a configuration.
+/// All validation errors of a configuration.
 #[derive(Debug, thiserror::Error)]
 #[error("invalid configuration: {}", reasons.join("; "))]
 pub struct InvalidConfig {
-    /// One for each field that is wrong.
+    /// One message per invalid field.
     pub reasons: Vec<String>,
 }
 
 impl Config {
-    /// Checks what the types cannot, and names everything that is wrong.
+    /// Validates the values and reports all errors at once.
     pub fn validate(&self) -> Result<(), InvalidConfig> {
         let mut reasons = Vec::new();
         if self.max_image_bytes == 0 || self.max_image_bytes > MAX_RAW_BYTES {

@@ -1,10 +1,10 @@
-//! Files that are either wholly there after a crash or not at all.
+//! Crash-safe, atomic file updates.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
-/// Gives the finished file `from` its name `to`. Its content must be synced.
+/// Durably renames `from` to `to`. The content must already be synced.
 pub(crate) fn publish(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     sync_parent(to)

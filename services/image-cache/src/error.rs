@@ -1,4 +1,4 @@
-//! Why an image cannot be prepared, and what a caller is told.
+//! Preparation errors and their gRPC statuses.
 
 use std::collections::HashMap;
 use std::io;
@@ -54,7 +54,7 @@ pub enum PrepareError {
     SourceRefused { source_url: String, message: String },
     #[error("source `{source_url}` cannot be prepared: its decoder failed: {how}")]
     DecoderEnded { source_url: String, is_killed: bool, how: String },
-    /// What the decoder said.
+    /// An error reported by the decoder.
     #[error("{message}")]
     Decoding {
         reason: &'static str,
@@ -121,11 +121,10 @@ impl PrepareError {
         }
     }
 
-    /// The gRPC code: who can do something about it.
     pub(crate) fn code(&self) -> Code {
         match self {
             Self::Decoding { code, .. } => *code,
-            // By the system, when it was short of memory: it may go better another time.
+            // Probably the OOM killer, so a retry may succeed.
             Self::DecoderEnded { is_killed: true, .. } => Code::Unavailable,
             Self::InvalidField { .. }
             | Self::ChecksumMissing { .. }
@@ -138,7 +137,7 @@ impl PrepareError {
             | Self::TooLarge { .. }
             | Self::Truncated { .. }
             | Self::DecoderEnded { .. }
-            // Who takes this for passing has the whole source fetched and converted with each attempt.
+            // Not transient: each retry would download and convert the whole source again.
             | Self::CacheFull { .. }
             | Self::SourceRefused { .. } => Code::FailedPrecondition,
             Self::SourceUnreachable { .. }
@@ -150,7 +149,7 @@ impl PrepareError {
         }
     }
 
-    /// The field of the request to blame, if one is.
+    /// The request field that caused the error, if any.
     pub fn field(&self) -> Option<&'static str> {
         match self {
             Self::InvalidField { field, .. } | Self::ChecksumInvalid { field, .. } => Some(field),
@@ -208,7 +207,8 @@ impl PrepareError {
         }
     }
 
-    /// Whether the bytes of the source are to blame, so that its checksum, once known, tells more.
+    /// Whether a corrupt source could cause this error, in which case a checksum mismatch is the
+    /// better diagnosis.
     pub(crate) fn may_be_damage(&self) -> bool {
         match self {
             Self::Truncated { .. } | Self::NotUnpacked { .. } | Self::DecoderEnded { .. } => true,
@@ -218,7 +218,6 @@ impl PrepareError {
         }
     }
 
-    /// What the caller is told.
     pub(crate) fn to_status(&self) -> Status {
         let mut metadata = HashMap::new();
         if let Some(field) = self.field() {

@@ -1,11 +1,10 @@
-//! Makes damaged frames of a pack again, from the image's source.
+//! Repairs a pack's damaged frames from the image's source.
 //!
-//! Disks lose bits. A frame that does not match the manifest is never sent; instead the source is
-//! fetched and verified, the damaged chunks are encoded again, and what comes out must be exactly
-//! what the manifest says. An image that cannot be healed is dropped, so that the next preparation
-//! makes it anew, and who still asks for it is told why, unless such a preparation is all that it
-//! takes. While its source is only out of reach, what is whole of it is served, and the next read of
-//! the damage tries again; but not for ever.
+//! A frame that does not match the manifest is never served. The source is fetched and verified,
+//! and the damaged chunks are re-encoded and checked against the manifest. An image that cannot be
+//! repaired is dropped, so that the next preparation rebuilds it. Its readers get the reason,
+//! unless preparing it again suffices. While the source is unreachable, intact frames are still
+//! served and each read of a damaged one retries the repair, up to a deadline.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -29,12 +28,11 @@ use crate::fetch::{open_source, whole};
 use crate::prepare::{Preparation, Progress, download_whole};
 use crate::request::{Request, Source};
 
-/// Images whose healing failed and that are remembered, so that agents learn the reason. They are
-/// dropped from the catalogue; a few dozen cover every deployment in progress.
+/// The number of failed repairs remembered, so that agents get the reason after the image is
+/// dropped. A few dozen cover all deployments in progress.
 const FAILURES_KEPT: usize = 64;
 
-/// For how long an image's healings may fail for what may pass, while its readers wait. A source that
-/// is out of reach for longer counts as gone.
+/// How long repairs may fail transiently while readers wait. After that, the source counts as gone.
 const HEALING_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Why an image was given up.
@@ -44,11 +42,11 @@ pub(crate) struct GivenUp {
     pub(crate) message: String,
 }
 
-/// How the healing of an image goes, or went.
+/// The state of an image's repair.
 #[derive(Debug)]
 enum Healing {
     InProgress,
-    /// For what may pass, again and again since `first_at`.
+    /// Failing transiently since `first_at`.
     Failed {
         first_at: Instant,
         last_at: Instant,
@@ -73,7 +71,7 @@ impl Healer {
         }
     }
 
-    /// Marks a healing as begun. Answers what is known of the one before, which may be in progress.
+    /// Marks a repair as in progress and returns the previous state.
     fn begin(&self, id: ManifestDigest) -> Option<Healing> {
         self.lock().insert(id, Healing::InProgress)
     }
@@ -108,21 +106,21 @@ enum HealError {
 }
 
 impl HealError {
-    /// Whether it may go better another time.
-    fn may_pass(&self) -> bool {
+    /// Whether a retry may succeed.
+    fn is_transient(&self) -> bool {
         match self {
-            // A defect comes again.
+            // A bug would recur.
             Self::Source(PrepareError::Lost)
             | Self::Pack(_)
             | Self::Different { .. }
             | Self::PullSecret
             | Self::Verbatim => false,
-            // Space may be lacking for ever, and all the while readers would be told to come again.
+            // A full disk is not transient: readers would be asked to retry forever.
             Self::Source(error) => error.code() == Code::Unavailable,
         }
     }
 
-    /// What is told to who still asks for the image; nothing if it only has to be packed anew.
+    /// The error for later readers, or `None` if preparing the image again suffices.
     fn verdict(&self) -> Option<GivenUp> {
         let reason = match self {
             Self::Source(error) => error.reason(),
@@ -137,7 +135,7 @@ impl HealError {
 pub(crate) fn start(shared: &Arc<Shared>, id: ManifestDigest, entry: Entry) {
     let failing_since = match shared.healer.begin(id) {
         Some(Healing::InProgress) => return,
-        // Whoever waits for an image asks again within seconds: an older failure was another one.
+        // Waiting readers retry within seconds, so an older failure is unrelated.
         Some(Healing::Failed { first_at, last_at }) if last_at.elapsed() < HEALING_PATIENCE => {
             Some(first_at)
         }
@@ -164,7 +162,7 @@ pub(crate) fn start(shared: &Arc<Shared>, id: ManifestDigest, entry: Entry) {
                 tracing::info!(image.id = %id, frames, "image healed");
                 None
             }
-            Some(Err(error)) if error.may_pass() && is_worth_waiting => {
+            Some(Err(error)) if error.is_transient() && is_worth_waiting => {
                 let error = masked(&error.to_string());
                 tracing::warn!(image.id = %id, error, "image not healed yet");
                 let last_at = Instant::now();
@@ -186,9 +184,9 @@ pub(crate) fn start(shared: &Arc<Shared>, id: ManifestDigest, entry: Entry) {
     });
 }
 
-/// Reads all frames of an image and answers how many are damaged. If any are, healing begins.
-/// `progress` hears after each frame how many bytes were checked and how many frames are damaged,
-/// and answers whether to go on.
+/// Verifies all frames, starts a repair if needed, and returns the number of damaged frames. After
+/// each frame, `progress` receives the checked bytes and the damage count, and returns whether to
+/// continue.
 pub(crate) fn verify(
     shared: &Arc<Shared>,
     id: ManifestDigest,
@@ -210,7 +208,7 @@ pub(crate) fn verify(
     Ok(damaged)
 }
 
-/// Heals an image; answers how many frames were made again.
+/// Repairs an image and returns the number of re-encoded frames.
 async fn heal(shared: &Arc<Shared>, id: ManifestDigest, entry: &Entry) -> Result<usize, HealError> {
     if entry.needs_pull_secret {
         return Err(HealError::PullSecret);
@@ -262,7 +260,7 @@ async fn download_source(
 ) -> Result<File, HealError> {
     let file = File::options().read(true).write(true).create(true).truncate(true).open(staged);
     let file = file.map_err(|source| PrepareError::storage("write", staged, source))?;
-    // The name is needed no longer; the space is free as soon as the file is closed.
+    // Unlink the file, so that its space is freed on close.
     durable::remove(staged)?;
     let source = file.try_clone()?;
     download_whole(preparation, url, file).await?;

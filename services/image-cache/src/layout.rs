@@ -1,8 +1,8 @@
-//! Where things are in the data directory.
+//! The layout of the data directory.
 //!
 //! ```text
-//! images/ID.pack, images/ID.manifest   prepared images, immutable but for healing
-//! catalogue/KEY.json                   what was asked for and which image it became
+//! images/ID.pack, images/ID.manifest   prepared images, immutable except for healing
+//! catalogue/KEY.json                   a request and its resulting image
 //! downloads/KEY.part, KEY.etag         an unfinished download, kept for resumption
 //! uploads/ID                           a source that a caller uploaded, kept for a day at most
 //! uploads/ID.part                      an upload that has not reached its stated size
@@ -19,7 +19,7 @@ use bessemer_image::pack::ManifestDigest;
 use crate::catalogue::Key;
 use crate::durable;
 
-/// How long an unfinished download is kept for somebody to ask for it again.
+/// How long an unfinished download is kept for resumption.
 const KEEP_DOWNLOAD: Duration = Duration::from_secs(24 * 3600);
 
 /// The paths below a data directory.
@@ -44,9 +44,9 @@ impl Layout {
         Ok(layout)
     }
 
-    /// Removes unfinished downloads that nobody came back for.
+    /// Removes expired partial downloads.
     pub(crate) fn drop_old_downloads(&self) -> io::Result<()> {
-        // One in progress is written to all the time; its ETag is as old as its beginning.
+        // An active download keeps updating its data file, but not its ETag file.
         let is_old = |file: &Path| {
             let written = fs::metadata(file).and_then(|file| file.modified());
             !written.is_ok_and(|at| at.elapsed().unwrap_or_default() < KEEP_DOWNLOAD)

@@ -1,12 +1,13 @@
 //! The image cache: prepares images once and serves them to agents.
 //!
-//! Conductors ask over gRPC for an image to be prepared; whoever asks for the same one shares the
-//! work. The source is fetched, verified, decoded and packed in one pass ([`bessemer_image::pack`]);
-//! agents then read manifest and pack over HTTP. Nothing is published before the source's digest is
-//! known to be right, nothing damaged is served, and a damaged pack is healed from its source.
+//! Conductors ask over gRPC for an image to be prepared; concurrent requests for the same image
+//! share the work. The source is fetched, verified, decoded and packed in one pass
+//! ([`bessemer_image::pack`]); agents then read manifest and pack over HTTP. Nothing is published
+//! before the source's digest is verified, nothing damaged is served, and a damaged pack is healed
+//! from its source.
 //!
-//! [`start`] runs a cache within a process; `main` is a thin shell around it. A program that does so asks [`is_decoder`]
-//! before anything else.
+//! [`start`] runs a cache within a process; `main` is a thin shell around it. A program that does
+//! so must check [`is_decoder`] before anything else.
 //!
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
 //! release; programs should use `bessemer-client` and `bessemer-proto`.

@@ -21,7 +21,7 @@ struct Arguments {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    // Before there is a thread, which would not be confined.
+    // Check before spawning any thread, which would not be confined.
     if is_decoder() { Ok(decode()) } else { serve() }
 }
 

@@ -16,8 +16,8 @@ const MANIFESTS_KEPT: usize = 8;
 pub(crate) struct Manifests(Mutex<VecDeque<Arc<Manifest>>>);
 
 impl Manifests {
-    /// The manifest of an image, from memory or from its file, verified. A file that holds another
-    /// manifest or none is `InvalidData`. Blocks.
+    /// The manifest of an image, from memory or from its file, verified. A mismatched or malformed
+    /// file gives `InvalidData`. Blocks.
     pub(crate) fn get(&self, id: ManifestDigest, path: &Path) -> io::Result<Arc<Manifest>> {
         if let Some(manifest) = self.lock().iter().find(|manifest| manifest.digest() == id) {
             return Ok(Arc::clone(manifest));

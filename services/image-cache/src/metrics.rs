@@ -1,4 +1,4 @@
-//! What this cache tells monitoring. The list for operators is `docs/reference/metrics.md`.
+//! The cache's metrics. The list for operators is `docs/reference/metrics.md`.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -18,14 +18,14 @@ use crate::error::PrepareError;
 
 type Labels = [(&'static str, &'static str); 1];
 
-/// How a request for an image was answered.
+/// The result of a cache lookup.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Lookup {
-    /// It was prepared before.
+    /// The image was already prepared.
     Hit,
-    /// It is being prepared for somebody else.
+    /// The request joined a running preparation.
     Joined,
-    /// Its preparation began.
+    /// The request started a preparation.
     Miss,
 }
 
@@ -56,7 +56,7 @@ impl Default for Metrics {
     }
 }
 
-/// Counted for as long as it lives, whatever ends it.
+/// Decrements the gauge on drop.
 pub(crate) struct Counted(Gauge);
 
 impl Drop for Counted {
@@ -75,7 +75,7 @@ impl Metrics {
         self.lookups.get_or_create(&[("result", result)]).inc();
     }
 
-    /// A preparation that waits for its turn.
+    /// Counts a queued preparation.
     pub(crate) fn waiting(&self) -> Counted {
         self.waiting.inc();
         Counted(self.waiting.clone())
@@ -87,7 +87,7 @@ impl Metrics {
         Counted(self.running.clone())
     }
 
-    /// How a preparation ended that began, or began to wait, at `begun`.
+    /// Records a preparation's outcome and duration, including its time in the queue.
     pub(crate) fn prepared(&self, outcome: &Result<Entry, PrepareError>, begun: Instant) {
         let result = match outcome {
             Ok(_) => "PREPARED",
@@ -102,7 +102,7 @@ impl Metrics {
         self.served.get_or_create(&[("part", part)]).clone()
     }
 
-    /// Notes that a stored image could not be read or was not what it was.
+    /// Counts an unreadable or corrupt stored image.
     pub(crate) fn damaged(&self) {
         self.damaged.inc();
     }

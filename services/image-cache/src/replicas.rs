@@ -1,4 +1,4 @@
-//! The site's other image caches: which of them has an image, and that enough of them have what this one prepared.
+//! Finds images at peer caches and replicates images to them.
 //!
 //! Only peers from the configuration or the ledger are asked. Their description of an image is
 //! trusted; its bytes are checked against the manifest.
@@ -27,21 +27,22 @@ use crate::catalogue::{Entry, Key};
 use crate::fetch::{HttpConfig, Origins};
 use crate::request::Request;
 
-/// How long a peer has to accept a connection, and to answer whether it has an image: it looks into its memory.
+/// The timeouts for connecting to a peer and for its in-memory lookup.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
-/// How often a peer that copies an image is asked whether it lives, and how long it has to answer.
+/// The keepalive interval and timeout while a peer copies an image.
 const PING_EVERY: Duration = Duration::from_secs(5);
 const PING_LIMIT: Duration = Duration::from_secs(10);
 
-/// How long a peer is believed to have an image before it is asked again, and keeps the image as one that is in use.
-const HOLDERS_BELIEVED: Duration = Duration::from_secs(300);
+/// How long a peer is assumed to hold an image. Asking again also refreshes the image's last use
+/// there.
+const HOLDERS_TTL: Duration = Duration::from_secs(300);
 
-/// How long it is remembered who has an image that nobody asks for.
+/// How long the holders of an unrequested image are remembered.
 const HOLDERS_KEPT: Duration = Duration::from_secs(24 * 3600);
 
-/// The peers, and which of them have what.
+/// The peers and the images they hold.
 pub(crate) struct Replicas {
     transport: Transport,
     peers: Mutex<Vec<Peer>>,
@@ -57,10 +58,10 @@ struct Peer {
     channel: Channel,
 }
 
-/// Who else has an image.
+/// The peers that hold an image.
 struct Holders {
     urls: Vec<String>,
-    /// When they were asked last; nobody asks them meanwhile.
+    /// The time of the last replication request, which suppresses duplicates.
     asked_at: Instant,
 }
 
@@ -146,7 +147,7 @@ impl Replicas {
         answers.await.into_iter().flatten().next()
     }
 
-    /// Where else the image with `id` can be had.
+    /// The image's URLs at peers.
     pub(crate) fn holders_of(&self, id: &str) -> Vec<String> {
         self.lock().get(id).map(|holders| holders.urls.clone()).unwrap_or_default()
     }
@@ -157,8 +158,8 @@ impl Replicas {
         self.lock().insert(id.to_owned(), holders);
     }
 
-    /// Whether peers are to be asked to copy an image: they have not been for a while. Until they answer, those that had it
-    /// count as having it.
+    /// Whether replication of an image is due. The known holders stay listed until the peers
+    /// respond.
     pub(crate) fn wants_copies(&self, id: &str) -> bool {
         if self.copies() < 2 {
             return false;
@@ -167,7 +168,7 @@ impl Replicas {
         all.retain(|_, holders| holders.asked_at.elapsed() < HOLDERS_KEPT);
         let asked_at = Instant::now();
         match all.get_mut(id) {
-            Some(holders) if holders.asked_at.elapsed() < HOLDERS_BELIEVED => return false,
+            Some(holders) if holders.asked_at.elapsed() < HOLDERS_TTL => return false,
             Some(holders) => holders.asked_at = asked_at,
             None => {
                 all.insert(id.to_owned(), Holders { urls: Vec::new(), asked_at });
@@ -176,7 +177,7 @@ impl Replicas {
         true
     }
 
-    /// Has as many peers as wanted copy an image that this cache has.
+    /// Replicates a local image until there are enough copies.
     pub(crate) async fn spread(&self, entry: &Entry, asked: &Request) {
         let mut urls = Vec::new();
         for peer in self.in_order(&entry.id) {
@@ -196,12 +197,12 @@ impl Replicas {
             }
         }
         if urls.is_empty() {
-            // The next one who asks for the image tries again.
+            // The next request for the image retries.
             self.lock().remove(&entry.id);
         }
     }
 
-    /// The peers, beginning at another one for each image.
+    /// The peers, rotated by image id to spread the copies.
     fn in_order(&self, id: &str) -> Vec<Peer> {
         let mut peers = self.peers();
         let start = id.bytes().map(usize::from).sum::<usize>() % peers.len().max(1);
@@ -223,13 +224,14 @@ impl Peer {
         Ok(image.map(|image| Found { peer: self.url.clone(), image, compression_level }))
     }
 
-    /// Has it prepare the image, which it will find here. Answers where it serves it.
+    /// Asks the peer to prepare the image, which it copies from here. Returns the image's URL at
+    /// the peer.
     async fn copy(&self, entry: &Entry, asked: &Request) -> Result<String, Status> {
         let request = v1::PrepareImageRequest {
             image: Some(entry.spec.clone().into()),
             name: entry.name.clone(),
             in_every_cache: false,
-            // Should it not copy the image, but make it of the source.
+            // In case the peer falls back to the source.
             compression_level: Some(entry.compression_level),
             is_copy: true,
             named_at: entry.named_at().map(Into::into),

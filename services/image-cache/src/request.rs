@@ -1,4 +1,4 @@
-//! What a caller asks for, checked before anything is fetched.
+//! Validates requests before anything is fetched.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use crate::registry::{PullSecret, Reference};
 /// Longest text that is taken as a URL or a name: what servers and proxies commonly accept.
 const MAX_TEXT_BYTES: usize = 4096;
 
-/// What is said of an md5 where none is allowed.
+/// The message for a disallowed MD5 checksum.
 pub(crate) const MD5_REFUSED: &str =
     "an md5; give a sha256 or sha512, or set allow_md5 in the image cache's configuration";
 
-/// An image as a user names it, kept with what was made of it.
+/// The user's description of an image, stored in its catalogue entry.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ImageSpec {
@@ -59,7 +59,6 @@ impl From<ImageSpec> for v1::ImageSpec {
     }
 }
 
-/// Where a source is.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Source {
     /// By HTTP, which includes S3 and Glance.
@@ -69,7 +68,7 @@ pub(crate) enum Source {
     Oci(Reference),
 }
 
-/// What the source's content has to be.
+/// The source's expected checksum.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Checksum {
     /// Only for local files.
@@ -79,10 +78,10 @@ pub(crate) enum Checksum {
     Listed(Url),
 }
 
-/// A request that can be tried.
+/// A validated request.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
-    /// What people find the image by.
+    /// The name by which users look up the image.
     pub(crate) name: String,
     /// Whether the caller chose the name; else it is that of the source.
     pub(crate) is_named: bool,
@@ -95,15 +94,15 @@ pub(crate) struct Request {
     /// Whether the source is a file to be stored unchanged, and not a disk image.
     pub(crate) is_verbatim: bool,
     pub(crate) spec: ImageSpec,
-    /// Of the machines that it is for, where a registry has images for several.
+    /// Selects an image from a multi-architecture index.
     pub(crate) architecture: Option<String>,
     pub(crate) pull_secret: PullSecret,
     pub(crate) access: Access,
     /// Whether the cache has a login for the source's server, and must not use it.
     pub(crate) is_anonymous: bool,
-    /// Whether another cache asks, which sees to it that enough of them have the image.
+    /// Whether the request comes from a peer, which then manages replication.
     pub(crate) is_copy: bool,
-    /// Whether somebody waits for the image, as a deployment does; else it is prepared ahead.
+    /// Whether a caller such as a deployment waits for the image. False for a prefetch.
     pub(crate) is_awaited: bool,
     /// Whether the caller does not wait for the raw digest.
     pub(crate) digest_optional: bool,
@@ -213,7 +212,7 @@ impl Request {
         Ok(())
     }
 
-    /// How its source is reached. A pull secret is for a registry alone.
+    /// The client for the source. A pull secret applies only to registries.
     pub(crate) fn origins(&self, own: &Arc<Origins>) -> Result<Arc<Origins>, PrepareError> {
         let origins = if self.is_anonymous { Arc::new(own.anonymous()) } else { Arc::clone(own) };
         match &self.source {
@@ -228,14 +227,14 @@ impl Request {
         matches!(self.source, Source::Oci(_)) && !self.pull_secret.0.is_empty()
     }
 
-    /// Names its source in a registry by a manifest: peers, and deployments that name the prepared image, then get that one,
-    /// whatever becomes of the tag.
+    /// Pins a registry source to a manifest, so that peers and later deployments get the same image
+    /// even if the tag moves.
     pub(crate) fn pin(&mut self, manifest: Digest) {
         let name = self.spec.source.split('@').next().unwrap_or_default();
         self.spec.source = format!("{name}@sha256:{manifest}");
     }
 
-    /// What it has in common with all requests for the same image; `content` stands for that of the source.
+    /// The cache key shared by equivalent requests. `content` identifies the source's content.
     pub(crate) fn key(&self, content: &str) -> Key {
         let declared =
             if self.is_verbatim { VERBATIM } else { self.declared.map_or("", DiskFormat::name) };
@@ -287,7 +286,7 @@ fn source(text: &str) -> Result<(Source, String), PrepareError> {
     if url.password().is_some() {
         let message = "it holds a password, which would be kept; the cache's [[http.credentials]] \
                        are the place for it";
-        // What had a password can be without.
+        // These cannot fail for a URL that has credentials.
         let _ = url.set_password(None);
         let _ = url.set_username("");
         return Err(invalid("image.source", url.as_str(), message.to_owned()));
@@ -397,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_without_a_name_is_named_after_its_source() {
+    fn derives_default_name_from_source() {
         let request = request(|_| {}).unwrap();
         assert_eq!((request.name.as_str(), request.declared), ("disk one.qcow2", None));
         assert_eq!(request.file_name(), "disk one.qcow2");
@@ -414,7 +413,7 @@ mod tests {
         assert_eq!(digest.to_string(), "a".repeat(128));
     }
 
-    /// Each wrong field on its own, with the reason and the field that the caller is told.
+    /// One invalid field per case, with the expected reason and field name.
     #[test]
     fn every_refusal_names_its_field() {
         type Change = fn(&mut ImageSpec);
@@ -448,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn a_local_file_needs_no_checksum() {
+    fn accepts_local_file_without_checksum() {
         let request = request(|spec| {
             spec.source = "file:///images/disk%231.img".to_owned();
             spec.checksum.clear();

@@ -151,7 +151,7 @@ async fn listed(shared: &Shared, request: &Request, url: &Url) -> Result<Digest,
     Ok(digest)
 }
 
-/// The digest that a registry has for an image, if it is the one that was asked for.
+/// Checks the registry's digest against the requested one, if any.
 fn same_digest(
     request: &Request,
     asked: Option<Digest>,
@@ -167,7 +167,7 @@ fn same_digest(
     }
 }
 
-/// What changes when a file's content does, or when another file takes its name.
+/// A version string that changes when the file is modified or replaced.
 pub(crate) fn file_version(file: &File) -> std::io::Result<String> {
     let file = file.metadata()?;
     let (inode, bytes) = (file.ino(), file.len());

@@ -1,4 +1,4 @@
-//! Which images are kept: the limits of size and age, and what is kept whatever they say.
+//! The eviction policy: size and age limits, and their exemptions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::config::Config;
 #[derive(Clone, Debug)]
 pub(crate) struct Usage {
     pub(crate) id: ManifestDigest,
-    /// Since it was last prepared, asked for or read.
+    /// The time since the image was last prepared, requested or read.
     pub(crate) idle: Duration,
     pub(crate) stored_bytes: u64,
     pub(crate) pinned: bool,
@@ -23,7 +23,7 @@ pub(crate) struct Usage {
     pub(crate) is_verbatim: bool,
 }
 
-/// An image that has no room beside those that cannot be dropped.
+/// An image does not fit beside those that cannot be evicted.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
 #[error(
     "it takes {needed_bytes} bytes, cache_limit_bytes is {limit_bytes}, and {kept_bytes} are taken by images that are \
@@ -55,7 +55,8 @@ impl Retention {
         }
     }
 
-    /// How often to look for images that are too old: none stays a minute longer than it should, nor twice as long.
+    /// The interval between sweeps. An image outlives its TTL by at most a minute, or one TTL if
+    /// that is shorter.
     pub(crate) fn sweep_interval(&self) -> Duration {
         self.ttl.min(Duration::from_secs(60))
     }
@@ -65,13 +66,13 @@ impl Retention {
         image.idle < self.keep_used
     }
 
-    /// The images that are beyond the limits. What is kept may be more than a limit that was lowered.
+    /// The images to evict. After a limit was lowered, the remaining ones may still exceed it.
     pub(crate) fn beyond_limits(&self, images: &[Usage]) -> Vec<Usage> {
         self.surplus(images, self.limit_bytes)
     }
 
     /// The images that have to go for a new one of `needed_bytes`, which `project` asks for.
-    pub(crate) fn in_the_way(
+    pub(crate) fn evictions_for(
         &self,
         images: &[Usage],
         needed_bytes: u64,
@@ -115,7 +116,8 @@ impl Retention {
         image.pinned || self.is_in_use(image)
     }
 
-    /// Those that are too old, and as many more as it takes for the rest to fit in `room_bytes`; the least recently used first.
+    /// The expired images, plus enough others for the rest to fit in `room_bytes`, least recently
+    /// used first.
     fn surplus(&self, images: &[Usage], room_bytes: u64) -> Vec<Usage> {
         let mut left_bytes: u64 = images.iter().map(|image| image.stored_bytes).sum();
         let mut idle: Vec<_> = images.iter().filter(|image| !self.is_kept(image)).collect();
@@ -155,7 +157,7 @@ fn above_share(
 mod tests {
     use super::*;
 
-    /// Images of 10 bytes that are idle for so many seconds.
+    /// Images of 10 bytes with the given idle times.
     fn images(idle_seconds: &[u8], pinned_ones: &[u8]) -> Vec<Usage> {
         let image = |seconds: &u8| Usage {
             id: [*seconds; 32].into(),
@@ -179,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_old_goes_and_then_what_was_used_longest_ago() {
+    fn evicts_expired_then_least_recently_used() {
         let images = images(&[20, 1, 40, 30, 50], &[50]);
         for (limit_bytes, ttl_seconds, dropped) in [
             (50, 0, &[][..]),
@@ -199,15 +201,15 @@ mod tests {
         let mut images = images(&[1, 2, 3, 40], &[]);
         images[..3].iter_mut().for_each(|it| it.project = Some("red".to_owned()));
         images[2].is_read = true;
-        let in_the_way = |bytes, project| {
-            retention(45, 0).in_the_way(&images, bytes, project).ok().map(|it| idle_seconds(&it))
+        let evictions_for = |bytes, project| {
+            retention(45, 0).evictions_for(&images, bytes, project).ok().map(|it| idle_seconds(&it))
         };
-        assert_eq!(in_the_way(15, Some("blue")), Some(vec![40]));
-        assert_eq!(in_the_way(20, Some("blue")), Some(vec![2, 40]));
-        assert_eq!(in_the_way(20, None), Some(vec![2, 40]));
-        assert_eq!(in_the_way(20, Some("red")), Some(vec![2, 40]));
-        assert_eq!(in_the_way(30, None), None, "red is within its share then");
-        assert_eq!(in_the_way(40, Some("blue")), None);
+        assert_eq!(evictions_for(15, Some("blue")), Some(vec![40]));
+        assert_eq!(evictions_for(20, Some("blue")), Some(vec![2, 40]));
+        assert_eq!(evictions_for(20, None), Some(vec![2, 40]));
+        assert_eq!(evictions_for(20, Some("red")), Some(vec![2, 40]));
+        assert_eq!(evictions_for(30, None), None, "red is within its share then");
+        assert_eq!(evictions_for(40, Some("blue")), None);
     }
 
     #[test]
@@ -215,24 +217,27 @@ mod tests {
         let mut images = images(&[1, 2, 3], &[]);
         images.iter_mut().for_each(|it| it.project = Some("red".to_owned()));
         images[2].is_verbatim = true;
-        let in_the_way = |project| {
-            retention(35, 0).in_the_way(&images, 10, Some(project)).ok().map(|it| idle_seconds(&it))
+        let evictions_for = |project| {
+            retention(35, 0)
+                .evictions_for(&images, 10, Some(project))
+                .ok()
+                .map(|it| idle_seconds(&it))
         };
-        assert_eq!(in_the_way("blue"), Some(vec![2]));
-        assert_eq!(in_the_way("red"), None);
+        assert_eq!(evictions_for("blue"), Some(vec![2]));
+        assert_eq!(evictions_for("red"), None);
     }
 
     #[test]
-    fn nothing_goes_for_an_image_that_would_not_fit_even_then() {
+    fn evicts_nothing_if_image_cannot_fit() {
         let (retention, images) = (retention(45, 0), images(&[20, 1, 30, 50], &[50]));
-        let in_the_way =
-            |bytes| retention.in_the_way(&images, bytes, None).map(|it| idle_seconds(&it));
-        assert_eq!(in_the_way(5), Ok(vec![]));
-        assert_eq!(in_the_way(6), Ok(vec![30]));
-        assert_eq!(in_the_way(25), Ok(vec![30, 20]));
+        let evictions_for =
+            |bytes| retention.evictions_for(&images, bytes, None).map(|it| idle_seconds(&it));
+        assert_eq!(evictions_for(5), Ok(vec![]));
+        assert_eq!(evictions_for(6), Ok(vec![30]));
+        assert_eq!(evictions_for(25), Ok(vec![30, 20]));
         for needed_bytes in [26, 46] {
             let no_room = NoRoom { needed_bytes, limit_bytes: 45, kept_bytes: 20 };
-            assert_eq!(in_the_way(needed_bytes), Err(no_room));
+            assert_eq!(evictions_for(needed_bytes), Err(no_room));
         }
     }
 }

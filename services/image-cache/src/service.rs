@@ -30,11 +30,11 @@ use crate::replicas::Replicas;
 use crate::serve::{Containers, Images, Maintenance, Sources, Uploads, router};
 use crate::{digests, metrics};
 
-/// What waits in the kernel to be sent on one connection. By default it would be megabytes, which hundreds of connections
-/// would take of the memory and, when they begin at different times, of each other's share.
+/// The limit of unsent data in the kernel per connection. The default of megabytes would waste
+/// memory with hundreds of connections, and favour those that start first.
 const UNSENT_BYTES: u32 = 256 << 10;
 
-/// Why a cache does not start or ended badly.
+/// An error from starting or running a cache.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum StartError {
@@ -99,7 +99,7 @@ impl Handle {
     }
 }
 
-/// What a configuration makes, before anything listens.
+/// The components built from a configuration before any socket is bound.
 struct Parts {
     transport: Transport,
     origins: Origins,
@@ -134,7 +134,7 @@ impl Parts {
     }
 }
 
-/// Looks at a configuration, and at the files that it names, as [`start`] does, and starts nothing.
+/// Validates a configuration and its files as [`start`] does, without starting anything.
 pub fn check(config: &Config) -> Result<(), StartError> {
     Parts::new(config).map(drop)
 }
@@ -180,7 +180,7 @@ pub async fn start_with(
     }
     tracing::info!(grpc = %grpc_address, http = %http_address, base_url, "image cache started");
     let servers = tokio::spawn(async move {
-        // A server that fails takes the other one with it.
+        // If one server fails, stop the others.
         let stop_all = stop.child_token();
         let _stop_on_return = stop_all.clone().drop_guard();
         let served = tokio::try_join!(
@@ -270,7 +270,7 @@ async fn serve_http(
     stop: CancellationToken,
 ) -> Result<(), StartError> {
     let protocol = Protocol::Http { unsent_bytes: Some(UNSENT_BYTES) };
-    // Not graceful: agents resume, and a transfer can take longer than anybody wants to wait.
+    // Not graceful: agents resume, and a transfer could delay shutdown for too long.
     stop.run_until_cancelled(server::serve(
         listener,
         protocol,
@@ -286,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_listens_everywhere_has_to_say_where_agents_go() {
+    fn requires_advertised_url_for_wildcard_address() {
         let listen = "0.0.0.0:6391".parse().unwrap();
         let error = check(&Config { http_listen: listen, ..Config::default() }).unwrap_err();
         assert!(error.to_string().starts_with("advertised_url is missing"), "{error}");

@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::prepare::Progress;
 
 /// Concurrent preparations. Each uses all cores; the second one fills the gaps in which the first
-/// waits for its source. More would only make all of them later.
+/// waits for its source. More would only delay all of them.
 const PREPARATIONS_MAX: usize = 2;
 
 /// Prefetches take long, so one slot stays for deployments.

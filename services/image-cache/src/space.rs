@@ -1,6 +1,6 @@
-//! Takes the space of a file before the file is written.
+//! Preallocates disk space.
 //!
-//! What is taken is the file's own: no other preparation can use it, and it is free again when the file is removed or cut.
+//! Other preparations cannot use reserved space. It is freed when the file is removed or truncated.
 
 use std::fs::File;
 use std::io;
@@ -11,10 +11,11 @@ use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
 
 use crate::error::PrepareError;
 
-/// What `stat` counts space in.
+/// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 
-/// Takes space for a file of `bytes`; its length stays. Where the file system cannot do that, the file is written without.
+/// Preallocates `bytes` without changing the file's length. Skipped where the file system does not
+/// support it.
 pub(crate) fn reserve(file: &File, path: &Path, bytes: u64) -> Result<(), PrepareError> {
     let failed = |source| PrepareError::storage("reserve space for", path, source);
     let metadata = file.metadata().map_err(failed)?;
@@ -26,7 +27,7 @@ pub(crate) fn reserve(file: &File, path: &Path, bytes: u64) -> Result<(), Prepar
     let free_bytes = free_bytes.map_err(failed)?;
     let too_little =
         PrepareError::TooLittleSpace { path: path.to_owned(), needed_bytes, free_bytes };
-    // A file system would take all that there is before it says that it is not enough.
+    // Check first: a failing `fallocate` would consume all free space.
     if needed_bytes > free_bytes {
         return Err(too_little);
     }

@@ -44,7 +44,7 @@ impl fmt::Display for Key {
     }
 }
 
-/// A prepared image and the request that it answers.
+/// A prepared image and the request that produced it.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Entry {
     pub(crate) entry_version: u32,
@@ -63,10 +63,10 @@ pub(crate) struct Entry {
     pub(crate) manifest_bytes: u64,
     pub(crate) chunk_count: u64,
     pub(crate) zero_chunk_count: u64,
-    /// Needed to make a damaged frame again.
+    /// Needed to re-encode a damaged frame.
     pub(crate) compression_level: i32,
     pub(crate) prepared_at_unix_seconds: u64,
-    /// Kept whatever the cache's limit.
+    /// Exempt from eviction.
     #[serde(default)]
     pub(crate) pinned: bool,
     /// Its source was fetched with a caller's login, which is not kept.

@@ -1,4 +1,4 @@
-//! Which images are prepared: one small file each, all in memory.
+//! The catalogue of prepared images: one small file per entry, all cached in memory.
 
 mod entry;
 
@@ -20,9 +20,10 @@ use crate::request::Request;
 use crate::retention::{NoRoom, Retention, Usage};
 use crate::{boot, durable, uploads};
 
-/// Digits of an id that name an image: 32 bits tell a few thousand images apart.
+/// The shortest id prefix. 32 bits distinguish a few thousand images.
 const MIN_ID_DIGITS: usize = 8;
-/// An entry's file is touched at most so often when it is used; restarts need no finer order.
+/// The minimum interval between updates of an entry's modification time. The LRU order after a
+/// restart needs no more precision.
 const TOUCH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Why a reference names no image.
@@ -45,7 +46,7 @@ struct Kept {
     readers: Arc<()>,
 }
 
-/// Why an image is not dropped though somebody asked for it.
+/// An error from an explicit eviction.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NotEvicted {
     #[error("image `{name}` is pinned; unpin it first")]
@@ -56,7 +57,7 @@ pub(crate) enum NotEvicted {
     Storage(#[from] io::Error),
 }
 
-/// Why an image that was prepared is not taken.
+/// An error from adding a prepared image.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NotInserted {
     #[error(transparent)]
@@ -76,12 +77,12 @@ impl NotInserted {
     }
 }
 
-/// What all images take together.
+/// The total usage of all images.
 #[derive(Debug, Default)]
 pub(crate) struct Used {
     pub(crate) images: i64,
     pub(crate) stored_bytes: u64,
-    /// Of those, what is kept whatever the limit.
+    /// The pinned part of `stored_bytes`.
     pub(crate) pinned_bytes: u64,
 }
 
@@ -120,8 +121,8 @@ impl Foreign {
 }
 
 impl Catalogue {
-    /// Reads the entries, drops those whose files are not there as they should be, and removes the files that no entry
-    /// needs. Entries of unknown versions are neither used nor touched.
+    /// Reads the entries, drops those whose files are missing or of the wrong size, and removes the
+    /// files that no entry needs. Entries of unknown versions are neither used nor touched.
     pub(crate) fn open(layout: Layout, retention: Retention) -> io::Result<Self> {
         let (mut kept, mut foreign) = (BTreeMap::new(), Foreign::default());
         for file in fs::read_dir(layout.catalogue_dir())? {
@@ -212,7 +213,7 @@ impl Catalogue {
         Ok(image)
     }
 
-    /// The entry of a key, as text; is no use of it.
+    /// Looks up an entry without counting it as a use.
     pub(crate) fn get(&self, key: &str) -> Option<Entry> {
         self.lock().get(&Key(key.to_owned())).map(|kept| kept.entry.clone())
     }
@@ -294,7 +295,7 @@ impl Catalogue {
     /// again, so they give way only to a finished image, in [`Self::insert`].
     pub(crate) fn make_room(&self, bytes: u64, project: Option<&str>) -> Result<(), NotInserted> {
         let mut all = self.lock();
-        let mut images = self.retention.in_the_way(&usage(&all), bytes, project)?;
+        let mut images = self.retention.evictions_for(&usage(&all), bytes, project)?;
         let is_upload = |kept: &Kept| uploads::id_of(&kept.entry.spec.source).is_some();
         images.retain(|image| !all.values().any(|kept| kept.id == image.id && is_upload(kept)));
         Ok(self.give_up(&mut all, &images)?)
@@ -302,11 +303,11 @@ impl Catalogue {
 
     /// Refuses a size that even an empty cache has no room for.
     pub(crate) fn check_size(&self, bytes: u64) -> Result<(), NoRoom> {
-        self.retention.in_the_way(&[], bytes, None).map(drop)
+        self.retention.evictions_for(&[], bytes, None).map(drop)
     }
 
-    /// Puts a finished pack and its manifest in their places, and adds their entry. Room is made first, so that the
-    /// images never take more than the limit.
+    /// Moves a finished pack and manifest into place and adds their entry. Evicts first, so that
+    /// the limit is never exceeded.
     pub(crate) fn insert(
         &self,
         key: Key,
@@ -315,10 +316,11 @@ impl Catalogue {
         pack: &Path,
         manifest: &Path,
     ) -> Result<(), NotInserted> {
-        // The same image may be dropped under another key, but not between its files and this entry.
+        // Hold the lock, so that the image is not evicted under another key between publishing its
+        // files and adding this entry.
         let mut all = self.lock();
         if all.values().all(|kept| kept.id != id) {
-            let images = self.retention.in_the_way(
+            let images = self.retention.evictions_for(
                 &usage(&all),
                 entry.stored_bytes(),
                 entry.project.as_deref(),
@@ -333,7 +335,7 @@ impl Catalogue {
         Ok(())
     }
 
-    /// Forgets an image, under all its keys, and removes its files. Who reads them still can.
+    /// Removes an image's entries and files. Open readers are unaffected.
     pub(crate) fn drop_image(&self, id: ManifestDigest) -> io::Result<()> {
         self.remove(&mut self.lock(), id)
     }
@@ -341,7 +343,7 @@ impl Catalogue {
     fn remove(&self, all: &mut BTreeMap<Key, Kept>, id: ManifestDigest) -> io::Result<()> {
         let keys: Vec<_> =
             all.iter().filter(|(_, kept)| kept.id == id).map(|(key, _)| key.clone()).collect();
-        // Entries first: an entry without image would be an answer that is not true.
+        // Remove the entries first, so that none refers to a missing image.
         for key in keys {
             if !self.foreign.images.contains_key(&key) {
                 durable::remove(&self.layout.entry(&key))?;
@@ -355,7 +357,7 @@ impl Catalogue {
         durable::remove(&self.layout.manifest(id))
     }
 
-    /// Pins an image, under all its keys, or lets it go.
+    /// Pins or unpins an image under all its keys.
     pub(crate) fn pin(&self, id: ManifestDigest, pinned: bool) -> io::Result<()> {
         for (key, kept) in self.lock().iter_mut().filter(|(_, kept)| kept.id == id) {
             kept.entry.pinned = pinned;
@@ -396,7 +398,6 @@ impl Catalogue {
         Ok(self.remove(&mut all, id)?)
     }
 
-    /// What all images take together.
     pub(crate) fn used(&self) -> Used {
         usage(&self.lock()).iter().fold(Used::default(), |used, image| Used {
             images: used.images + 1,
@@ -407,7 +408,7 @@ impl Catalogue {
 
     /// Drops the images that are beyond the limits of size and age.
     pub(crate) fn sweep(&self) -> io::Result<()> {
-        // They are judged and dropped in one go, so that nobody uses or pins one in between.
+        // Select and evict under one lock, so that no image is used or pinned in between.
         let mut all = self.lock();
         let images = self.retention.beyond_limits(&usage(&all));
         self.give_up(&mut all, &images)
@@ -434,7 +435,7 @@ impl Catalogue {
     }
 }
 
-/// How each image is used, all its keys together.
+/// The usage of each image, aggregated over its keys.
 fn usage(all: &BTreeMap<Key, Kept>) -> Vec<Usage> {
     let (now, mut images) = (SystemTime::now(), BTreeMap::new());
     for Kept { entry, id, used_at, readers, .. } in all.values() {

@@ -1,7 +1,7 @@
 //! The process that decodes one image.
 //!
-//! Its standard input is the source, its standard output the socket to the cache, its standard error what the cache says
-//! of it when it dies. It ends when the cache does.
+//! Its stdin is the source and its stdout is the socket to the cache. If it dies, the cache reports
+//! its stderr. It exits when the cache does.
 
 use std::fs::File;
 use std::io::{self, BufReader};
@@ -19,23 +19,23 @@ use bessemer_image::pack::RawSource;
 
 use super::confine::{bound_cpu_time, confine};
 use super::growing::GrowingFile;
-use super::job::{self, Failure, Growth, Job, Said};
+use super::job::{self, DecoderMessage, Failure, Growth, Job};
 use super::repair::{Pack, Repaired};
 use super::{Work, process};
 use crate::durable;
 use crate::error::PrepareError;
 use crate::prepare::{Output, Packed, Packing};
 
-/// How often the cache hears of progress.
+/// The interval between progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Whether this program was started to decode an image. Then [`decode`] is all it does, and it must not have made a
-/// thread before.
+/// Whether this process was started as a decoder. If so, it must only call [`decode`], and must not
+/// spawn a thread before.
 pub fn is_decoder() -> bool {
     std::env::args_os().next().is_some_and(|name| name == process::DECODER_NAME)
 }
 
-/// Decodes the image on standard input, as the cache at the other end of standard output says.
+/// Decodes the image on stdin, as instructed by the cache over the socket on stdout.
 pub fn decode() -> ExitCode {
     match run() {
         Ok(()) => ExitCode::SUCCESS,
@@ -51,22 +51,22 @@ fn run() -> Result<(), String> {
     let socket = UnixStream::from(socket.map_err(|error| format!("no socket: {error}"))?);
     let from_cache = socket.try_clone().map_err(|error| format!("no socket: {error}"))?;
     let mut from_cache = BufReader::new(from_cache);
-    let voice = Voice { socket, told: Mutex::new(Instant::now()) };
+    let parent = ParentChannel { socket, reported_at: Mutex::new(Instant::now()) };
     let job: Job = job::receive(&mut from_cache).map_err(|error| format!("no job: {error}"))?;
-    let said = match Decoding::open(&job, &voice) {
+    let said = match Decoding::open(&job, &parent) {
         Ok(decoding) => {
             let unconfined = confine(&job)?;
-            voice.say(&Said::Begun { unconfined })?;
+            parent.report(&DecoderMessage::Begun { unconfined })?;
             let source = Arc::clone(&decoding.source);
             thread::spawn(move || follow(from_cache, &source));
             decoding.run()
         }
         Err(error) => Err(error),
     };
-    voice.say(&said.unwrap_or_else(|error| Said::Failed(Failure::from(&error))))
+    parent.report(&said.unwrap_or_else(|error| DecoderMessage::Failed(Failure::from(&error))))
 }
 
-/// Hears how much of the source is there, until the cache is gone, and this process with it.
+/// Applies the cache's updates of the source's length. Exits the process when the socket closes.
 fn follow(mut from_cache: BufReader<UnixStream>, source: &GrowingFile) {
     while let Ok(growth) = job::receive::<Growth>(&mut from_cache) {
         source.grow(growth);
@@ -74,40 +74,40 @@ fn follow(mut from_cache: BufReader<UnixStream>, source: &GrowingFile) {
     std::process::exit(1);
 }
 
-/// What is told to the cache.
-pub(super) struct Voice {
+/// Sends messages to the cache.
+pub(super) struct ParentChannel {
     socket: UnixStream,
-    /// When progress was told the last time.
-    told: Mutex<Instant>,
+    /// The time of the last progress message.
+    reported_at: Mutex<Instant>,
 }
 
-impl Voice {
-    fn say(&self, said: &Said) -> Result<(), String> {
+impl ParentChannel {
+    fn report(&self, said: &DecoderMessage) -> Result<(), String> {
         job::send(&self.socket, said).map_err(|error| format!("cannot send to the cache: {error}"))
     }
 
-    /// Tells how far the work is, now and then.
+    /// Reports progress, rate-limited.
     fn progress(&self, done_bytes: u64, total_bytes: u64) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.elapsed() >= PROGRESS_INTERVAL {
-            *told = Instant::now();
-            // Whether the cache is gone is seen elsewhere.
-            let _ = self.say(&Said::Progress { done_bytes, total_bytes });
+        let mut reported_at = self.reported_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if reported_at.elapsed() >= PROGRESS_INTERVAL {
+            *reported_at = Instant::now();
+            // `follow` detects a closed socket.
+            let _ = self.report(&DecoderMessage::Progress { done_bytes, total_bytes });
         }
     }
 }
 
-/// One image on its way, with all files open that are needed.
+/// A running job and its open files.
 pub(super) struct Decoding<'a> {
     pub(super) job: &'a Job,
     pub(super) source: Arc<GrowingFile>,
-    /// Where to put what was compressed as a whole. Has no name any more.
+    /// An unlinked file for the decompressed source.
     pub(super) expanded: File,
     target: Target,
-    voice: &'a Voice,
+    parent: &'a ParentChannel,
 }
 
-/// What is to be made.
+/// The output of a job.
 enum Target {
     /// A pack and its manifest; `given` is the algorithm of the source's digest.
     Output { output: Output, given: Option<Algorithm> },
@@ -116,7 +116,7 @@ enum Target {
 }
 
 impl<'a> Decoding<'a> {
-    fn open(job: &'a Job, voice: &'a Voice) -> Result<Self, PrepareError> {
+    fn open(job: &'a Job, parent: &'a ParentChannel) -> Result<Self, PrepareError> {
         let source = std::io::stdin().as_fd().try_clone_to_owned();
         let source = source.map_err(|error| unreadable(job, &error))?;
         let target = match &job.work {
@@ -129,10 +129,10 @@ impl<'a> Decoding<'a> {
             }
         };
         let source = Arc::new(GrowingFile::new(File::from(source), None));
-        Ok(Self { job, source, expanded: expanded_file(job)?, target, voice })
+        Ok(Self { job, source, expanded: expanded_file(job)?, target, parent })
     }
 
-    fn run(self) -> Result<Said, PrepareError> {
+    fn run(self) -> Result<DecoderMessage, PrepareError> {
         let start = self.source.start(PROBE_BYTES).map_err(|error| unreadable(self.job, &error))?;
         let wrapper = Some(format::probe(&start)).filter(|content| content.is_wrapper());
         match &self.target {
@@ -141,7 +141,7 @@ impl<'a> Decoding<'a> {
                     Some(wrapper) => self.convert_compressed(output, *given, wrapper)?,
                     None => self.convert(output, *given, &start)?,
                 };
-                Ok(Said::Converted {
+                Ok(DecoderMessage::Converted {
                     format,
                     raw_algorithm: packed.raw_digest.algorithm(),
                     raw_digest: packed.raw_digest.value(),
@@ -156,8 +156,8 @@ impl<'a> Decoding<'a> {
                     None => self.repair(pack, *format, &self.source)?,
                 };
                 Ok(match repaired {
-                    Repaired::Frames(frames) => Said::Repaired { frames },
-                    Repaired::Different { index } => Said::Different { index },
+                    Repaired::Frames(frames) => DecoderMessage::Repaired { frames },
+                    Repaired::Different { index } => DecoderMessage::Different { index },
                 })
             }
         }
@@ -183,7 +183,7 @@ impl<'a> Decoding<'a> {
         })
     }
 
-    /// Makes the pack of an image that is read at random.
+    /// Packs an image that needs random access.
     pub(super) fn convert_disk(
         &self,
         output: &Output,
@@ -195,7 +195,7 @@ impl<'a> Decoding<'a> {
         self.pack(output, raw_algorithm, &disk, |error| self.undecodable(error))
     }
 
-    /// The guest's view of an image. From now on this process has the time that a disk of its size takes.
+    /// Opens the image, and lowers the CPU time limit to suit its virtual size.
     pub(super) fn disk<'i>(
         &self,
         format: DiskFormat,
@@ -223,8 +223,8 @@ impl<'a> Decoding<'a> {
             may_defer_digest: self.job.may_defer_digest,
             level: self.job.level,
             workers: self.job.workers,
-            progress: &|done_bytes, total_bytes| self.voice.progress(done_bytes, total_bytes),
-            // The cache ends this process when nobody wants the image any more.
+            progress: &|done_bytes, total_bytes| self.parent.progress(done_bytes, total_bytes),
+            // The cache cancels a job by killing this process.
             is_cancelled: &|| false,
         };
         packing.pack(output, raw, read_failed)

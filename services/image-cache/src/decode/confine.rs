@@ -1,7 +1,8 @@
-//! What a decoder gives up before it reads the first byte of an image.
+//! The decoder's sandbox, entered before it reads any image data.
 //!
-//! Limits of the system for memory, processor time, file size and open files; and by seccomp every system call that it
-//! does not need: it can open no file, reach no network, start no program, look at no other process.
+//! Resource limits bound memory, CPU time, file size and open files. A seccomp filter denies all
+//! unneeded system calls, so the decoder cannot open files, use the network, start programs or
+//! inspect other processes.
 
 use std::collections::BTreeMap;
 
@@ -19,23 +20,24 @@ const ADDRESS_SPACE_BYTES: u64 = 2 << 30;
 /// Address space of one worker: its stack, its chunks, and what glibc reserves for each thread.
 const WORKER_ADDRESS_SPACE_BYTES: u64 = 192 << 20;
 
-/// Processor time for what does not depend on the size.
+/// The CPU time allowed regardless of image size.
 const CPU_SECONDS: u64 = 60;
 
-/// Processor time between the signal that tells why a process ends and the one that only ends it. The system looks for the
-/// latter first, so at one and the same limit nobody would learn why.
+/// The gap between the soft limit (SIGXCPU) and the hard limit (SIGKILL). The kernel checks the
+/// hard limit first, so equal limits would hide the cause.
 const CPU_GRACE_SECONDS: u64 = 5;
 
-/// What is decoded, hashed and compressed in one second of processor time, at the least: half of what zstd does at level 19.
+/// The minimum assumed throughput of decoding, hashing and compression: half that of zstd at level
+/// 19.
 const BYTES_PER_CPU_SECOND: u64 = 1 << 20;
 
-/// Files that are open at once: five, the standard ones among them.
+/// A decoder needs five files, including the standard streams.
 const OPEN_FILES: u64 = 16;
 
-/// System calls that a decoder needs, whatever it says with them. [`forbid`] allows a few more in part. All others fail with
-/// `EPERM`.
+/// System calls allowed with any arguments. [`forbid`] allows a few more conditionally. All others
+/// fail with `EPERM`.
 const ALLOWED: &[i64] = &[
-    // Its files and the socket, which are open.
+    // I/O on open files and the socket.
     libc::SYS_read,
     libc::SYS_write,
     libc::SYS_readv,
@@ -75,18 +77,18 @@ const ALLOWED: &[i64] = &[
     libc::SYS_restart_syscall,
     libc::SYS_exit,
     libc::SYS_exit_group,
-    // Time and chance.
+    // Time and randomness.
     libc::SYS_clock_gettime,
     libc::SYS_clock_nanosleep,
     libc::SYS_getrandom,
 ];
 
-/// Bounds what this process may use, and then what it may ask of the system. Answers what of the latter the system does
-/// not offer.
+/// Applies the resource limits, then the seccomp filter. Returns the reason if the filter is
+/// unavailable.
 pub(super) fn confine(job: &Job) -> Result<Option<String>, String> {
     let image_bytes = job.max_image_bytes;
     let workers = job.workers.get() as u64;
-    // Frames of what does not compress are a little longer than their chunks.
+    // Frames of incompressible data are slightly longer than their chunks.
     let file_bytes = image_bytes.saturating_add((image_bytes >> 8) + (64 << 20));
     for (what, resource, most) in [
         ("core file", Resource::Core, 0),
@@ -110,7 +112,7 @@ fn cpu_seconds(image_bytes: u64) -> u64 {
     CPU_SECONDS + image_bytes / BYTES_PER_CPU_SECOND
 }
 
-/// Sets a limit, for good: a lower one that is there already stays.
+/// Lowers a limit irreversibly. An existing lower limit is kept.
 fn limit(resource: Resource, most: u64) -> rustix::io::Result<()> {
     let grace = if resource == Resource::Cpu { CPU_GRACE_SECONDS } else { 0 };
     let maximum = most.saturating_add(grace);
@@ -119,9 +121,10 @@ fn limit(resource: Resource, most: u64) -> rustix::io::Result<()> {
     setrlimit(resource, Rlimit { current: Some(current), maximum: Some(maximum) })
 }
 
-/// Lets all threads make the system calls of [`ALLOWED`] only: also those that exist already, such as an allocator's.
+/// Restricts all threads to [`ALLOWED`], including existing ones such as an allocator's.
 fn forbid() -> Result<(), Box<dyn std::error::Error>> {
-    // What clone3 asks for stands in memory, where no filter can look. Who hears that there is none takes clone.
+    // A filter cannot inspect clone3's flags, which are in memory. ENOSYS makes libc fall back to
+    // clone.
     let clone3 = BTreeMap::from([(libc::SYS_clone3, Vec::new())]);
     let missing = SeccompAction::Errno(libc::ENOSYS as u32);
     apply(clone3, SeccompAction::Allow, missing)?;
@@ -131,11 +134,11 @@ fn forbid() -> Result<(), Box<dyn std::error::Error>> {
     for (call, comparison, first_argument) in [
         // Threads, but no processes.
         (libc::SYS_clone, SeccompCmpOp::MaskedEq(thread), thread),
-        // Signals to this process alone: it ends itself by one.
+        // Only signals to this process, which `abort` needs.
         (libc::SYS_tgkill, SeccompCmpOp::Eq, std::process::id().into()),
-        // Of this process alone: to bound processor time once the image's size is known.
+        // Only this process's limits, to bound CPU time once the image's size is known.
         (libc::SYS_prlimit64, SeccompCmpOp::Eq, 0),
-        // What a thread is called.
+        // Thread names.
         (libc::SYS_prctl, SeccompCmpOp::Eq, libc::PR_SET_NAME as u64),
     ] {
         let length = SeccompCmpArgLen::Dword;
@@ -145,8 +148,8 @@ fn forbid() -> Result<(), Box<dyn std::error::Error>> {
     apply(rules, SeccompAction::Errno(libc::EPERM as u32), SeccompAction::Allow)
 }
 
-/// Answers system calls that `rules` are about with `matching`, all others with `others`. Of several such answers the
-/// strictest holds.
+/// Installs a filter that applies `matching` to the calls in `rules` and `others` to the rest.
+/// Among several filters, the strictest action wins.
 fn apply(
     rules: BTreeMap<i64, Vec<SeccompRule>>,
     others: SeccompAction,
@@ -171,13 +174,13 @@ mod tests {
     /// Set in the process that the test starts to be confined.
     const CONFINED: &str = "BESSEMER_TEST_CONFINED";
 
-    /// In a process of its own, as it holds for all of one. Everything is tried before it too, so that the filter, and
-    /// nothing else, is what refuses.
+    /// Runs in a subprocess, because the filter is process-wide. Each operation is first tried
+    /// unconfined, to show that the filter causes the failure.
     #[test]
-    fn files_the_network_and_programs_are_out_of_reach() {
+    fn denies_files_network_and_programs() {
         if std::env::var_os(CONFINED).is_none() {
             let mut own = Command::new(std::env::current_exe().unwrap());
-            own.arg("files_the_network_and_programs_are_out_of_reach").env(CONFINED, "1");
+            own.arg("denies_files_network_and_programs").env(CONFINED, "1");
             let said = String::from_utf8(own.output().unwrap().stdout).unwrap();
             return assert!(said.contains("ok. 1 passed"), "{said}");
         }
@@ -195,12 +198,12 @@ mod tests {
         for (what, outcome) in attempts() {
             outcome.unwrap_or_else(|error| panic!("{what}: {error}"));
         }
-        // By another thread: this one was there before.
+        // Install the filter from another thread, to check that it covers existing threads.
         std::thread::spawn(|| forbid().unwrap()).join().unwrap();
         for (what, outcome) in attempts() {
             assert_eq!(outcome.unwrap_err().kind(), PermissionDenied, "{what}");
         }
-        // What it needs it still has.
+        // Threads and allocation still work.
         let counted = std::thread::spawn(|| vec![1_u64; 1 << 20].iter().sum::<u64>()).join();
         assert_eq!(counted.unwrap(), 1 << 20);
     }

@@ -1,7 +1,7 @@
-//! Sources that are compressed as a whole or in an archive: unpacked while they are read.
+//! Streaming extraction of compressed and archived sources.
 //!
-//! A raw image inside is converted as it comes out. An image of another format is read at random,
-//! so what comes out is kept in a file without a name for as long as the conversion takes.
+//! A raw image is converted as it is extracted. Other formats need random access, so they are
+//! buffered in an unlinked file during the conversion.
 
 use std::io::{self, Cursor, Read};
 use std::sync::Arc;
@@ -17,10 +17,9 @@ use super::growing::GrowingFile;
 use crate::error::PrepareError;
 use crate::prepare::{Output, Packed};
 
-/// What is unpacked at once.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// Unpacked bytes, up to a limit: a small source can hold an image without end.
+/// Limits the decompressed size, as a defence against decompression bombs.
 struct Bounded<R> {
     reader: R,
     rest_bytes: u64,
@@ -36,7 +35,7 @@ impl<R: Read> Read for Bounded<R> {
 }
 
 impl Decoding<'_> {
-    /// Unpacks the source and converts what is inside. Answers its format too.
+    /// Extracts and converts the image. Also returns its format.
     pub(super) fn convert_compressed(
         &self,
         output: &Output,
@@ -64,7 +63,7 @@ impl Decoding<'_> {
                 }
                 (unpacking.join().map_err(|_| PrepareError::Lost), packed)
             });
-            // A source that does not unpack explains an image that cannot be read.
+            // An extraction error is the root cause of any decoding error.
             unpacked??;
             packed?
         };
@@ -107,7 +106,7 @@ impl Decoding<'_> {
         Ok(GrowingFile::new(file, None))
     }
 
-    /// Writes what comes out to a file, until nobody reads it.
+    /// Extracts to `expanded` until the input ends or the file is abandoned.
     fn expand(
         &self,
         mut inside: impl Read,

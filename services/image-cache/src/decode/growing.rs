@@ -9,8 +9,8 @@ use bessemer_image::ReadAt;
 
 use super::Growth;
 
-/// A file of which a growing prefix is there. Readers wait for what is not: a qcow2 whose tables
-/// stand in front is decoded while it arrives, one with tables behind is when they are there.
+/// A file with a growing readable prefix. Reads block until their data arrives, so a qcow2 with
+/// leading tables is decoded during the download, and one with trailing tables afterwards.
 #[derive(Debug)]
 pub(super) struct GrowingFile {
     file: File,
@@ -21,7 +21,7 @@ pub(super) struct GrowingFile {
 #[derive(Debug)]
 struct State {
     growth: Growth,
-    /// Nobody reads any more.
+    /// Whether all readers have stopped.
     abandoned: bool,
 }
 
@@ -37,7 +37,7 @@ impl GrowingFile {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes the next bytes. Answers whether there is still a reader.
+    /// Writes the next bytes. Returns whether there is still a reader.
     pub(super) fn append(&self, bytes: &[u8]) -> io::Result<bool> {
         let offset = self.lock().growth.available_bytes;
         self.file.write_all_at(bytes, offset)?;
@@ -49,19 +49,19 @@ impl GrowingFile {
         Ok(is_wanted)
     }
 
-    /// Takes over what somebody else, who writes the file, says of it.
+    /// Applies a length update from the process that writes the file.
     pub(super) fn grow(&self, growth: Growth) {
         self.lock().growth = growth;
         self.grown.notify_all();
     }
 
-    /// Says that all came that will come.
+    /// Marks the end of the data.
     pub(super) fn end(&self) {
         self.lock().growth.end();
         self.grown.notify_all();
     }
 
-    /// Says that nobody will read it.
+    /// Signals the writer that there are no more readers.
     pub(super) fn abandon(&self) {
         self.lock().abandoned = true;
     }
@@ -75,7 +75,7 @@ impl GrowingFile {
         Ok(start)
     }
 
-    /// How much is there when `condition` does not hold any more.
+    /// Blocks while `condition` holds, and returns the new state.
     fn wait_while(&self, condition: impl Fn(&Growth) -> bool) -> Growth {
         let state = self.grown.wait_while(self.lock(), |state| condition(&state.growth));
         state.unwrap_or_else(PoisonError::into_inner).growth
@@ -106,10 +106,10 @@ impl ReadAt for GrowingFile {
 mod tests {
     use super::*;
 
-    /// Readers of bytes that are not there yet get them, and those of bytes that never come an
-    /// error, with and without an announced length.
+    /// Reads wait for pending bytes and fail for bytes that never arrive, with or without an
+    /// announced length.
     #[test]
-    fn readers_wait_for_what_is_still_to_come() {
+    fn read_waits_for_pending_data() {
         for total_bytes in [Some(8), None] {
             let file = GrowingFile::new(tempfile::tempfile().unwrap(), total_bytes);
             std::thread::scope(|scope| {

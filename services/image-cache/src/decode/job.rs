@@ -1,4 +1,4 @@
-//! What a decoder is told and what it tells: JSON behind its length, over a socket.
+//! The protocol between the cache and a decoder: length-prefixed JSON over a socket.
 
 use std::io::{self, Read, Write};
 use std::num::NonZeroUsize;
@@ -12,14 +12,14 @@ use tonic::Code;
 
 use crate::error::PrepareError;
 
-/// Longest message; a decoder that sends more is not believed.
+/// Longer messages from a decoder are rejected.
 pub(super) const MESSAGE_BYTES_MAX: u32 = 64 << 10;
 
-/// What a decoder is to do. Its first message.
+/// The first message to a decoder.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Job {
     pub(crate) source_url: String,
-    /// What the caller says the image is.
+    /// The format declared by the caller.
     pub(crate) declared: Option<DiskFormat>,
     pub(crate) max_image_bytes: u64,
     /// Whether the raw digest of a large image may be left out.
@@ -27,7 +27,7 @@ pub(crate) struct Job {
     /// zstd level of the chunks.
     pub(crate) level: i32,
     pub(crate) workers: NonZeroUsize,
-    /// Where to put an image that was compressed as a whole and is read at random. It has no name for long.
+    /// The path for a decompressed image that needs random access. Unlinked once opened.
     pub(crate) expanded: PathBuf,
     pub(crate) work: Work,
 }
@@ -37,38 +37,37 @@ pub(crate) enum Work {
     /// Make a pack and its manifest.
     Convert {
         pack: PathBuf,
-        /// Space to take for the pack beforehand.
+        /// Space to preallocate for the pack.
         reserved_bytes: u64,
         manifest: PathBuf,
-        /// What the source's digest was given in.
+        /// The algorithm of the source's digest.
         given: Option<Algorithm>,
     },
-    /// Make damaged frames of a pack again.
+    /// Re-encode a pack's damaged frames.
     Repair { pack: PathBuf, manifest: PathBuf, format: DiskFormat },
 }
 
-/// How much of the source is there. Told whenever it changes.
+/// The source's available length. Sent on every change.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 pub(crate) struct Growth {
     pub(crate) available_bytes: u64,
-    /// If it is known.
     pub(crate) total_bytes: Option<u64>,
-    /// No more will come.
+    /// Whether the source has ended.
     pub(crate) ended: bool,
 }
 
 impl Growth {
-    /// Notes that all came that will come.
+    /// Marks the end of the data.
     pub(crate) fn end(&mut self) {
         self.ended = true;
         self.total_bytes.get_or_insert(self.available_bytes);
     }
 }
 
-/// What a decoder tells.
+/// A message from a decoder.
 #[derive(Debug, Deserialize, Serialize)]
-pub(super) enum Said {
-    /// It begins. `unconfined`: what it could not give up, and why.
+pub(super) enum DecoderMessage {
+    /// The decoder has started. `unconfined` gives the reason if its sandbox is incomplete.
     Begun {
         unconfined: Option<String>,
     },
@@ -86,14 +85,14 @@ pub(super) enum Said {
     Repaired {
         frames: usize,
     },
-    /// The source has another chunk than the pack had.
+    /// A chunk of the source no longer matches the pack.
     Different {
         index: u64,
     },
     Failed(Failure),
 }
 
-/// A [`PrepareError`] on its way.
+/// The wire form of a [`PrepareError`].
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) struct Failure {
     reason: String,
@@ -104,7 +103,8 @@ pub(super) struct Failure {
     may_be_damage: bool,
 }
 
-/// What a decoder may give as the reason, and which field it may blame: both are contracts, and it is not trusted.
+/// The reasons and fields that a decoder may report. Both are part of the API, and the decoder is
+/// untrusted.
 const REASONS: [&str; 12] = [
     "IMAGE_BACKING_FILE",
     "IMAGE_ENCRYPTED",
@@ -149,7 +149,7 @@ impl From<Failure> for PrepareError {
     }
 }
 
-/// A message as it is sent.
+/// Encodes a message with its length prefix.
 pub(super) fn encode(message: &impl Serialize) -> io::Result<Vec<u8>> {
     let body = serde_json::to_vec(message)?;
     let length = u32::try_from(body.len()).map_err(io::Error::other)?;
@@ -179,14 +179,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_says_the_same_on_the_other_side_and_no_more_than_it_may() {
+    fn failure_round_trips_and_is_sanitised() {
         let error = PrepareError::TooLarge {
             source_url: "http://h/x".to_owned(),
             image_bytes: 2,
             limit_bytes: 1,
         };
-        let sent = encode(&Said::Failed(Failure::from(&error))).unwrap();
-        let Said::Failed(failure) = receive(sent.as_slice()).unwrap() else { panic!() };
+        let sent = encode(&DecoderMessage::Failed(Failure::from(&error))).unwrap();
+        let DecoderMessage::Failed(failure) = receive(sent.as_slice()).unwrap() else { panic!() };
         let told = PrepareError::from(failure);
         assert_eq!(told.to_string(), error.to_string());
         assert_eq!((told.reason(), told.code()), (error.reason(), error.code()));
@@ -202,8 +202,8 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_too_long_is_not_read() {
-        let error = receive::<Said>([0xff; 16].as_slice()).unwrap_err();
+    fn rejects_oversized_message() {
+        let error = receive::<DecoderMessage>([0xff; 16].as_slice()).unwrap_err();
         assert!(error.to_string().contains("4294967295 bytes"), "{error}");
     }
 }

@@ -1,10 +1,10 @@
-//! Images are decoded in a process of its own, for they are anybody's: one that finds a defect in a decoder, or makes it
-//! take more memory or time than it may, ends its own preparation and nothing else.
+//! Decodes untrusted images in a separate process, so that an image that triggers a bug or exceeds
+//! a resource limit fails only its own preparation.
 //!
-//! The decoder is this same program under another name ([`is_decoder`]). It is given the source, open; it opens what it
-//! writes, gives up everything else ([`confine`]), and only then reads the first byte. The cache tells it how much of the
-//! source is there, and it tells the cache how far it is and how it ended ([`job`]). Raw images are not decoded, and need
-//! no decoder.
+//! The decoder is this program under another name ([`is_decoder`]). It inherits the open source,
+//! opens its outputs and enters a sandbox ([`confine`]) before it reads any data. The cache sends
+//! the source's available length, and the decoder sends its progress and result ([`job`]). Raw
+//! images need no decoder.
 
 mod child;
 mod confine;

@@ -1,4 +1,4 @@
-//! The cache's end of a decoder.
+//! Spawns and supervises a decoder.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -20,28 +20,28 @@ use tokio::process::{Child, ChildStderr, Command};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::job::{self, Growth, Job, MESSAGE_BYTES_MAX, Said};
+use super::job::{self, DecoderMessage, Growth, Job, MESSAGE_BYTES_MAX};
 use crate::error::PrepareError;
 use crate::prepare::RawDigest;
 
-/// By this name a program knows that it is to decode.
+/// The `argv[0]` that selects decoder mode.
 pub(super) const DECODER_NAME: &str = "bessemer-decoder";
 
-/// What is kept of a decoder's last words, in bytes.
-const LAST_WORDS_BYTES: usize = 400;
+/// The length of the retained tail of a decoder's stderr.
+const STDERR_TAIL_BYTES: usize = 400;
 
-/// How long a decoder that was heard to the end may take to be gone.
+/// How long a decoder may take to exit after its messages end.
 const END_LIMIT: Duration = Duration::from_secs(10);
 
-/// What a decoder did.
+/// A decoder's result.
 pub(crate) enum Answer {
     Converted { format: DiskFormat, raw_digest: RawDigest },
     Repaired { frames: usize },
     Different { index: u64 },
 }
 
-/// Has a process decode `source`, of which there is as much as `growth` says. `progress` hears how many bytes are done, and
-/// of how many. The process ends when this future is dropped.
+/// Decodes `source` in a child process. `growth` gives its available length, and `progress`
+/// receives the done and total bytes. Dropping the future kills the process.
 pub(crate) async fn run(
     program: &Path,
     job: &Job,
@@ -51,20 +51,20 @@ pub(crate) async fn run(
 ) -> Result<Answer, PrepareError> {
     let (mut child, socket) = start(program, source)
         .map_err(|source| PrepareError::storage("start the decoder", program, source))?;
-    let (mut stderr, mut last_words) = (child.stderr.take(), Vec::new());
+    let (mut stderr, mut stderr_tail) = (child.stderr.take(), Vec::new());
     let (from_child, to_child) = socket.into_split();
-    // Whether it was told all is of no interest once it has answered, or gone.
+    // Unsent updates do not matter once the decoder has responded or exited.
     let answer = tokio::select! {
-        answer = hear(from_child, progress) => answer,
-        never = tell(to_child, job, growth) => match never {},
+        answer = receive_result(from_child, progress) => answer,
+        never = send_updates(to_child, job, growth) => match never {},
         never = async {
-            keep_last_words(&mut stderr, &mut last_words).await;
+            read_stderr_tail(&mut stderr, &mut stderr_tail).await;
             std::future::pending::<Infallible>().await
         } => match never {},
     };
     let error = match answer {
         Ok(answer) => {
-            // What it has made is not to change any more.
+            // Kill the decoder, so that it can no longer modify its output.
             let ended = child.kill().await;
             ended.map_err(|source| PrepareError::storage("end the decoder", program, source))?;
             return answer;
@@ -72,7 +72,7 @@ pub(crate) async fn run(
         Err(error) => error,
     };
     let gone = async {
-        keep_last_words(&mut stderr, &mut last_words).await;
+        read_stderr_tail(&mut stderr, &mut stderr_tail).await;
         child.wait().await
     };
     let status = timeout(END_LIMIT, gone).await;
@@ -80,14 +80,14 @@ pub(crate) async fn run(
     Err(PrepareError::DecoderEnded {
         source_url: job.source_url.clone(),
         is_killed: status.as_ref().is_ok_and(|it| it.signal() == Some(Signal::KILL.as_raw())),
-        how: how_it_ended(status, &error, String::from_utf8_lossy(&last_words).trim()),
+        how: how_it_ended(status, &error, String::from_utf8_lossy(&stderr_tail).trim()),
     })
 }
 
 fn start(program: &Path, source: File) -> io::Result<(Child, UnixStream)> {
     let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
     ours.set_nonblocking(true)?;
-    // Nothing of the cache's is in its environment.
+    // Do not leak the cache's environment.
     let child = Command::new(program)
         .arg0(DECODER_NAME)
         .env_clear()
@@ -99,13 +99,13 @@ fn start(program: &Path, source: File) -> io::Result<(Child, UnixStream)> {
     Ok((child, UnixStream::from_std(ours)?))
 }
 
-/// Tells the decoder its job and then how the source grows, for as long as anybody wants it to know.
-async fn tell(
+/// Sends the job, then each change of the source's length, until dropped.
+async fn send_updates(
     mut socket: OwnedWriteHalf,
     job: &Job,
     mut growth: watch::Receiver<Growth>,
 ) -> Infallible {
-    let tell = async {
+    let send_updates = async {
         socket.write_all(&job::encode(job)?).await?;
         loop {
             let now = *growth.borrow_and_update();
@@ -114,43 +114,43 @@ async fn tell(
                 return Ok::<_, io::Error>(());
             }
             if growth.changed().await.is_err() {
-                // Who wrote the source is gone: no more will come.
+                // The writer is gone, so the source ends here.
                 let total_bytes = Some(now.available_bytes);
                 let last = Growth { ended: true, total_bytes, ..now };
                 return socket.write_all(&job::encode(&last)?).await;
             }
         }
     };
-    if let Err(error) = tell.await {
+    if let Err(error) = send_updates.await {
         tracing::debug!(%error, "cannot send to the decoder");
     }
-    // The socket stays open: the decoder would take its end for the cache's.
+    // Keep the socket open: the decoder treats EOF as the cache's exit.
     std::future::pending().await
 }
 
-/// Hears a decoder until it has answered. The error is that it did not.
-async fn hear(
+/// Reads messages until the result. The outer error means that no result arrived.
+async fn receive_result(
     mut socket: OwnedReadHalf,
     mut progress: impl FnMut(u64, u64),
 ) -> io::Result<Result<Answer, PrepareError>> {
     loop {
         return Ok(Ok(match receive(&mut socket).await? {
-            Said::Begun { unconfined } => {
+            DecoderMessage::Begun { unconfined } => {
                 warn_once(unconfined);
                 continue;
             }
-            Said::Progress { done_bytes, total_bytes } => {
+            DecoderMessage::Progress { done_bytes, total_bytes } => {
                 progress(done_bytes, total_bytes);
                 continue;
             }
-            Said::Converted { format, raw_algorithm, raw_digest } => {
+            DecoderMessage::Converted { format, raw_algorithm, raw_digest } => {
                 let raw_digest =
                     RawDigest::parse(raw_algorithm, &raw_digest).map_err(io::Error::other)?;
                 Answer::Converted { format, raw_digest }
             }
-            Said::Repaired { frames } => Answer::Repaired { frames },
-            Said::Different { index } => Answer::Different { index },
-            Said::Failed(failure) => return Ok(Err(failure.into())),
+            DecoderMessage::Repaired { frames } => Answer::Repaired { frames },
+            DecoderMessage::Different { index } => Answer::Different { index },
+            DecoderMessage::Failed(failure) => return Ok(Err(failure.into())),
         }));
     }
 }
@@ -165,17 +165,17 @@ async fn receive<T: DeserializeOwned>(socket: &mut (impl AsyncRead + Unpin)) -> 
     Ok(serde_json::from_slice(&body)?)
 }
 
-/// Reads what a decoder says on standard error, to the end, and keeps the last of it.
-async fn keep_last_words(stderr: &mut Option<ChildStderr>, kept: &mut Vec<u8>) {
+/// Drains the decoder's stderr and keeps its tail.
+async fn read_stderr_tail(stderr: &mut Option<ChildStderr>, kept: &mut Vec<u8>) {
     let Some(stderr) = stderr else { return };
     let mut piece = [0; 1024];
     while let Ok(bytes @ 1..) = stderr.read(&mut piece).await {
         kept.extend_from_slice(&piece[..bytes]);
-        kept.drain(..kept.len().saturating_sub(LAST_WORDS_BYTES));
+        kept.drain(..kept.len().saturating_sub(STDERR_TAIL_BYTES));
     }
 }
 
-fn how_it_ended(status: io::Result<ExitStatus>, error: &io::Error, last_words: &str) -> String {
+fn how_it_ended(status: io::Result<ExitStatus>, error: &io::Error, stderr_tail: &str) -> String {
     let signal = status.as_ref().ok().and_then(|it| it.signal()).and_then(Signal::from_named_raw);
     let how = match (signal, status) {
         (Some(Signal::XCPU), _) => "it took more processor time than an image may".to_owned(),
@@ -184,10 +184,10 @@ fn how_it_ended(status: io::Result<ExitStatus>, error: &io::Error, last_words: &
         (_, Ok(status)) if !status.success() => format!("it ended with {status}"),
         _ => format!("it cannot be understood: {error}"),
     };
-    if last_words.is_empty() { how } else { format!("{how} ({last_words})") }
+    if stderr_tail.is_empty() { how } else { format!("{how} ({stderr_tail})") }
 }
 
-/// Decoders of one system are all alike.
+/// One warning suffices, because all decoders on a host have the same sandbox.
 fn warn_once(unconfined: Option<String>) {
     static WARNED: Once = Once::new();
     if let Some(reason) = unconfined {

@@ -1,4 +1,4 @@
-//! Makes damaged frames of a pack again. What comes out must be exactly what the manifest says.
+//! Re-encodes a pack's damaged frames. The result must match the manifest exactly.
 
 use std::fs::File;
 use std::io;
@@ -20,9 +20,9 @@ pub(super) struct Pack {
 }
 
 pub(super) enum Repaired {
-    /// So many frames were made again.
+    /// The number of repaired frames.
     Frames(usize),
-    /// This chunk of the image is another one than before.
+    /// This chunk no longer matches the manifest.
     Different { index: u64 },
 }
 
@@ -42,7 +42,7 @@ impl Pack {
     }
 }
 
-/// Whether a frame can be read and is what it was.
+/// Whether a frame is readable and matches the manifest.
 pub(crate) fn frame_is_whole(manifest: &Manifest, pack: &File, chunk: &Chunk) -> bool {
     let mut frame = vec![0; chunk.frame_bytes];
     pack.read_exact_at(&mut frame, chunk.frame_offset_bytes).is_ok()
@@ -50,7 +50,8 @@ pub(crate) fn frame_is_whole(manifest: &Manifest, pack: &File, chunk: &Chunk) ->
 }
 
 impl Decoding<'_> {
-    /// Looks at every frame, for damage seldom comes alone, and makes damaged ones again from the image.
+    /// Re-encodes damaged frames from the image. Checks every frame, because damage is rarely
+    /// isolated.
     pub(super) fn repair(
         &self,
         pack: &Pack,
@@ -67,7 +68,7 @@ impl Decoding<'_> {
         let mut frames = 0;
         for chunk in pack.manifest.chunks().filter(|chunk| !pack.is_whole(chunk)) {
             let index = chunk.index.0;
-            // What is said to be zero is not written to the buffer, which is zero.
+            // A zero range leaves the buffer untouched, so it must start zeroed.
             let mut raw = vec![0; chunk.raw_bytes];
             disk.read(chunk.index.raw_offset_bytes(), &mut raw)
                 .map_err(|error| self.undecodable(error))?;

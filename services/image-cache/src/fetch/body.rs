@@ -1,4 +1,4 @@
-//! A download as the threads that decode see it: bytes in order.
+//! A blocking reader over a download.
 
 use std::io::{self, Read};
 
@@ -12,16 +12,16 @@ use crate::error::PrepareError;
 /// buffer), so a handful covers the decoder's pauses and little memory is held.
 const PIECES_IN_FLIGHT: usize = 16;
 
-/// The receiving end of a download. It ends where the download ends, for whatever reason: the
-/// future that [`Body::of`] gives tells the reason.
+/// The receiving end of a download. Errors appear as EOF here, and are returned by the future from
+/// [`Body::of`].
 pub(crate) struct Body {
     pieces: mpsc::Receiver<Bytes>,
     current: Bytes,
 }
 
 impl Body {
-    /// A body that begins with `start`, and the work that feeds it with the rest of `download`.
-    /// The work ends early and well when nobody reads the body any more.
+    /// A body that begins with `start`, and a future that feeds it the rest of `download`. The
+    /// future succeeds early if the body is dropped.
     pub(crate) fn of(
         start: Bytes,
         mut download: Download,
@@ -38,7 +38,7 @@ impl Body {
         (Self { pieces, current: start }, feed)
     }
 
-    /// The next piece; nothing at the end. Blocks.
+    /// The next piece; `None` at the end. Blocks.
     pub(crate) fn next(&mut self) -> Option<Bytes> {
         if self.current.is_empty() {
             return self.pieces.blocking_recv();

@@ -1,4 +1,4 @@
-//! One HTTP download, resumed where it was cut.
+//! A resumable HTTP download.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -14,8 +14,8 @@ use url::Url;
 use super::{FetchError, Origins, refusal};
 use crate::error::PrepareError;
 
-/// Attempts in a row that bring no new byte before the source counts as gone: with the pauses below
-/// about eight seconds, which spans a server's restart.
+/// The limit of consecutive attempts without progress. With the backoff below they take about eight
+/// seconds, which covers a server restart.
 const MAX_ATTEMPTS: u32 = 6;
 /// Pause before the second attempt; doubles with each.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
@@ -23,8 +23,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(250);
 /// The longest `Retry-After` that is waited for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 
-/// What a source has to bring in so much waiting for it, or it counts as gone. A GiB takes most of a day at that rate, and
-/// others wait for their turn.
+/// The minimum throughput, below which a source counts as unreachable. At this rate a GiB takes
+/// most of a day, while other preparations are queued.
 const SLOWEST_BYTES: u64 = 1 << 20;
 const SLOWEST_WAIT: Duration = Duration::from_secs(60);
 
@@ -39,11 +39,12 @@ pub(crate) struct Download {
     limit_bytes: u64,
     etag: Option<String>,
     last_modified: Option<String>,
-    /// Whether the server says `Content-Encoding: gzip`, as object stores do for files that were uploaded so.
+    /// Whether the server sent `Content-Encoding: gzip`, as object stores do for files that were
+    /// uploaded so.
     is_gzip_encoded: bool,
     total_bytes: Option<u64>,
     position_bytes: u64,
-    /// What a server that ignores ranges sends again before `position_bytes`.
+    /// Bytes to discard from a server that ignores ranges.
     skip_bytes: u64,
     /// Requests since the last new byte.
     attempts: u32,
@@ -55,13 +56,13 @@ pub(crate) struct Download {
 }
 
 /// Why one attempt failed.
-enum Attempt {
-    /// Another one may help.
-    Again(PrepareError),
-    Final(PrepareError),
+enum AttemptError {
+    /// A retry may succeed.
+    Transient(PrepareError),
+    Permanent(PrepareError),
 }
 
-/// How fast a source comes. Only the time counts that is spent waiting for it.
+/// Measures a source's throughput, counting only the time spent waiting for it.
 #[derive(Debug, Default)]
 struct Pace {
     waited: Duration,
@@ -69,7 +70,7 @@ struct Pace {
 }
 
 impl Pace {
-    /// Notes that `bytes` came after `waited`. Answers whether the source is fast enough.
+    /// Records a read, and returns whether the source is fast enough.
     fn note(&mut self, waited: Duration, bytes: u64) -> bool {
         self.waited += waited;
         self.bytes += bytes;
@@ -78,8 +79,8 @@ impl Pace {
 }
 
 impl Download {
-    /// Starts a download of at most `limit_bytes`. `resume` is what is there already and the ETag
-    /// it had; look at [`Self::position_bytes`] for whether the server agrees.
+    /// Starts a download of at most `limit_bytes`. `resume` is the stored length and its ETag;
+    /// [`Self::position_bytes`] shows whether the server resumed there.
     pub(crate) async fn start(
         origins: &Arc<Origins>,
         url: &Url,
@@ -91,9 +92,9 @@ impl Download {
             let mut resumed = Self { position_bytes, etag: Some(etag), ..begin() };
             match resumed.reconnect().await {
                 Ok(()) if resumed.skip_bytes == 0 => return Ok(resumed),
-                // What is there is still good for another time.
+                // Keep the partial download for a later attempt.
                 Err(error @ PrepareError::SourceUnreachable { .. }) => return Err(error),
-                // Another content, or a server without ranges: from the beginning.
+                // The content has changed or ranges are unsupported, so restart.
                 Ok(()) | Err(_) => {}
             }
         }
@@ -127,12 +128,12 @@ impl Download {
         self.position_bytes
     }
 
-    /// Length of the source, if the server tells.
+    /// Length of the source, if the server reports it.
     pub(crate) fn total_bytes(&self) -> Option<u64> {
         self.total_bytes
     }
 
-    /// The strong ETag, if the server has one: what a later resumption needs.
+    /// The strong ETag, if any. Required for resuming later.
     pub(crate) fn etag(&self) -> Option<&str> {
         self.etag.as_deref()
     }
@@ -146,7 +147,7 @@ impl Download {
         Self { cancelled, ..self }
     }
 
-    /// The next piece; nothing at the end.
+    /// The next piece; `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, PrepareError> {
         let cancelled = self.cancelled.clone();
         cancelled.run_until_cancelled(self.receive()).await.unwrap_or(Err(PrepareError::Lost))
@@ -201,7 +202,7 @@ impl Download {
         piece.split_off(skipped as usize)
     }
 
-    /// Asks for the rest until the server begins to send it.
+    /// Requests the remaining bytes, with retries.
     async fn reconnect(&mut self) -> Result<(), PrepareError> {
         loop {
             if let Some(earlier) = self.attempts.checked_sub(1) {
@@ -213,9 +214,11 @@ impl Download {
             self.attempts += 1;
             match self.request().await {
                 Ok(()) => return Ok(()),
-                Err(Attempt::Final(error)) => return Err(error),
-                Err(Attempt::Again(error)) if self.attempts == MAX_ATTEMPTS => return Err(error),
-                Err(Attempt::Again(error)) => {
+                Err(AttemptError::Permanent(error)) => return Err(error),
+                Err(AttemptError::Transient(error)) if self.attempts == MAX_ATTEMPTS => {
+                    return Err(error);
+                }
+                Err(AttemptError::Transient(error)) => {
                     let (attempt, error) = (self.attempts, masked(&error.to_string()));
                     tracing::info!(error, attempt, "download attempt failed");
                 }
@@ -234,7 +237,7 @@ impl Download {
         }
     }
 
-    async fn request(&mut self) -> Result<(), Attempt> {
+    async fn request(&mut self) -> Result<(), AttemptError> {
         let mut response = self.origins.get(&self.url, self.headers(true)).await;
         // Glance refuses a range if its store, such as Ceph or Swift, has none.
         let refusals = [StatusCode::BAD_REQUEST, StatusCode::NOT_IMPLEMENTED];
@@ -251,7 +254,7 @@ impl Download {
                 let message = format!(
                     "{server} returned {status} and asks to retry after {seconds} s; wait, or log in for a higher rate limit"
                 );
-                return Err(Attempt::Final(PrepareError::SourceRefused {
+                return Err(AttemptError::Permanent(PrepareError::SourceRefused {
                     source_url: self.url.to_string(),
                     message,
                 }));
@@ -268,7 +271,7 @@ impl Download {
         self.check_same(&response)?;
         self.skip_bytes = if response.status() == StatusCode::OK { self.position_bytes } else { 0 };
         self.body = Some(match response.status() {
-            // Its body is an error message, and nothing of the source.
+            // The body is an error message, not source data.
             StatusCode::RANGE_NOT_SATISFIABLE => stream::empty().boxed(),
             _ => response.bytes_stream().boxed(),
         });
@@ -292,15 +295,15 @@ impl Download {
         headers
     }
 
-    fn failed(&self, error: FetchError) -> Attempt {
+    fn failed(&self, error: FetchError) -> AttemptError {
         match error {
-            FetchError::Transient(_) => Attempt::Again(error.of_source(&self.url)),
-            FetchError::Permanent(_) => Attempt::Final(error.of_source(&self.url)),
+            FetchError::Transient(_) => AttemptError::Transient(error.of_source(&self.url)),
+            FetchError::Permanent(_) => AttemptError::Permanent(error.of_source(&self.url)),
         }
     }
 
-    /// Takes down what the first response says of the source and holds later ones to it.
-    fn check_same(&mut self, response: &reqwest::Response) -> Result<(), Attempt> {
+    /// Records the first response's validators and length, and checks later responses against them.
+    fn check_same(&mut self, response: &reqwest::Response) -> Result<(), AttemptError> {
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
         // Weak ETags do not promise the same bytes.
         let etag = header(header::ETAG).filter(|etag| !etag.starts_with("W/")).map(str::to_owned);
@@ -308,16 +311,17 @@ impl Download {
             StatusCode::PARTIAL_CONTENT => {
                 let (start, total) = header(header::CONTENT_RANGE).and_then(content_range).unzip();
                 if start != Some(self.position_bytes) {
-                    return Err(Attempt::Again(self.cut()));
+                    return Err(AttemptError::Transient(self.cut()));
                 }
                 total.flatten()
             }
-            // All of it had come before, if it ends here. Another version would be sent whole, because of `If-Range`.
+            // The download is already complete if the source ends here. Another version would be
+            // sent whole, because of `If-Range`.
             StatusCode::RANGE_NOT_SATISFIABLE => {
                 let total = header(header::CONTENT_RANGE)
                     .and_then(|value| value.strip_prefix("bytes */")?.parse::<u64>().ok());
                 if total != Some(self.position_bytes) {
-                    return Err(Attempt::Final(self.cut()));
+                    return Err(AttemptError::Permanent(self.cut()));
                 }
                 total
             }
@@ -331,14 +335,14 @@ impl Download {
             )
         {
             let source_url = self.url.to_string();
-            return Err(Attempt::Final(PrepareError::SourceChanged { source_url }));
+            return Err(AttemptError::Permanent(PrepareError::SourceChanged { source_url }));
         }
         self.etag = self.etag.take().or(etag);
         self.last_modified = header(header::LAST_MODIFIED).map(str::to_owned);
         self.is_gzip_encoded |= header(header::CONTENT_ENCODING)
             .is_some_and(|name| name.to_ascii_lowercase().ends_with("gzip"));
         self.total_bytes = self.total_bytes.or(total_bytes);
-        self.check_limit(self.total_bytes.unwrap_or_default()).map_err(Attempt::Final)
+        self.check_limit(self.total_bytes.unwrap_or_default()).map_err(AttemptError::Permanent)
     }
 
     fn check_limit(&self, bytes: u64) -> Result<(), PrepareError> {
@@ -367,7 +371,8 @@ pub(crate) async fn with_retries<T, F: Future<Output = Result<T, FetchError>>>(
     request().await
 }
 
-/// Fetches a small file whole, at most `limit_bytes` of it; `accept` says of which types it may be.
+/// Fetches a small file whole, at most `limit_bytes` of it; `accept` lists the acceptable media
+/// types.
 pub(crate) async fn fetch_small(
     origins: &Arc<Origins>,
     url: &Url,
@@ -427,7 +432,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_source_that_drips_is_told_from_one_that_pauses() {
+    fn distinguishes_slow_source_from_pause() {
         let second = Duration::from_secs(1);
         let mut dripping = Pace::default();
         assert!((1..60).all(|_| dripping.note(second, 1000)));
@@ -437,7 +442,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stalled_server_is_reported_with_the_timeout_setting() {
+    async fn stall_error_names_timeout_setting() {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
         bessemer_runtime::install_tls_provider();

@@ -35,7 +35,7 @@ fn refused(path: &Path, message: String) -> PrepareError {
     PrepareError::SourceRefused { source_url: format!("file://{}", path.display()), message }
 }
 
-/// The root that `path` lies under, and the rest. Looks at names only.
+/// The root that `path` lies under, and the rest. The check is purely lexical.
 fn check_root<'a>(
     roots: &'a [PathBuf],
     path: &'a Path,
@@ -52,7 +52,7 @@ fn open_local(roots: &[PathBuf], path: &Path) -> Result<File, PrepareError> {
     let (root, relative) = check_root(roots, path)?;
     let failed = |error: rustix::io::Errno| match error {
         rustix::io::Errno::XDEV => refused(path, "a link leads out of its file_root".to_owned()),
-        // Asking again finds no file either.
+        // These errors are permanent.
         rustix::io::Errno::NOENT
         | rustix::io::Errno::NOTDIR
         | rustix::io::Errno::LOOP
@@ -65,7 +65,7 @@ fn open_local(roots: &[PathBuf], path: &Path) -> Result<File, PrepareError> {
     };
     let directory = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let root = rustix::fs::open(root, directory, Mode::empty()).map_err(failed)?;
-    // Not to block on a FIFO that somebody put there.
+    // `NONBLOCK` avoids hanging on a FIFO.
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
     let within = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
     let file =
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_regular_files_under_a_root_are_opened_and_no_link_leads_out() {
+    fn opens_only_regular_files_within_root() {
         let (inside, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let roots = [inside.path().to_owned()];
         for (directory, name) in [(&inside, "image"), (&outside, "secret")] {

@@ -1,4 +1,4 @@
-//! The web servers that sources come from: how they are reached, and who the cache is to them.
+//! HTTP clients and authentication for source servers.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,21 +23,20 @@ use crate::access::Access;
 use crate::glance::{self, Glance, GlanceConfig};
 use crate::registry::{Challenge, DOCKER_HUB, Reference, Token};
 
-/// How URLs of objects in S3 begin.
 pub(crate) const S3_SCHEME: &str = "s3";
 
 /// How long a server may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The default idle timeout for image servers.
 const TIMEOUT_SECONDS: u64 = 30;
-/// Longest answer of a token server, in bytes.
+/// The size limit of a token server's response.
 const TOKEN_ANSWER_BYTES_MAX: usize = 1 << 20;
 /// The user name of a login whose password is an identity token.
 const TOKEN_USER: &str = "<token>";
 
 const REDIRECTS_MAX: usize = 10;
 
-/// How sources are fetched over HTTP. The environment's proxy settings do not count.
+/// How sources are fetched over HTTP. The environment's proxy settings are ignored.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct HttpConfig {
@@ -54,8 +53,8 @@ pub struct HttpConfig {
     pub insecure_registries: Vec<String>,
 }
 
-/// Name and password for one server (basic authentication). No other server is sent them, but for the one that gives out
-/// this one's tokens. They go over TLS only, unless `insecure_registries` names the server.
+/// Basic authentication credentials for one server. They are sent only to that server and its token
+/// server, and only over TLS unless `insecure_registries` names the server.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct CredentialsConfig {
@@ -67,7 +66,7 @@ pub struct CredentialsConfig {
     pub password_file: PathBuf,
 }
 
-/// Reaches the servers.
+/// Sends requests to source servers.
 pub(crate) struct Origins {
     client: Client,
     /// Follows no redirects.
@@ -75,27 +74,27 @@ pub(crate) struct Origins {
     /// Set if the logins serve only the URLs that are granted to a project.
     grantee: Option<Access>,
     timeout_seconds: AtomicU64,
-    /// Where `s3://` URLs lead.
+    /// The store for `s3://` URLs.
     s3: Option<Store>,
     glance: Option<Glance>,
     /// Whether the logins are withheld from a project.
     pub(super) is_anonymous: bool,
     credentials: Vec<Credentials>,
     insecure_registries: Vec<String>,
-    /// Tokens that registries gave, by what they are for, and when they must be renewed.
+    /// Registry tokens by scope, with their renewal times.
     tokens: Mutex<BTreeMap<String, (String, Instant)>>,
 }
 
 #[derive(Clone)]
 struct Credentials {
-    /// None: whichever server asks.
+    /// `None` matches any server.
     host: Option<String>,
     username: String,
     password: String,
 }
 
 impl Origins {
-    /// With `tls`, servers are believed as that says, and not by the system's authorities.
+    /// `tls`, if given, replaces verification by the system's CAs.
     pub(crate) fn new(
         config: &HttpConfig,
         s3: Option<&S3Config>,
@@ -123,7 +122,7 @@ impl Origins {
         })
     }
 
-    /// The same with access to Glance, if that is configured.
+    /// Adds access to Glance, if configured.
     pub(crate) fn with_glance(
         self,
         http: &HttpConfig,
@@ -143,8 +142,8 @@ impl Origins {
         self.glance.as_ref().ok_or_else(missing)
     }
 
-    /// The same for somebody else, who is known to all servers by this login alone: for requests to one registry and to the
-    /// server that gives out its tokens.
+    /// A copy that uses only this login, for every server. Use it only for one registry and its
+    /// token server.
     pub(crate) fn logged_in(&self, username: String, password: String) -> Self {
         let credentials = vec![Credentials { host: None, username, password }];
         Self { credentials, is_anonymous: false, ..self.anonymous() }
@@ -182,7 +181,7 @@ impl Origins {
         self.insecure_registries.iter().any(|it| it.eq_ignore_ascii_case(host))
     }
 
-    /// Where a registry has a manifest or a blob.
+    /// The URL of a manifest or blob.
     pub(crate) fn registry_url(&self, reference: &Reference, kind: &str, version: &str) -> Url {
         let (host, repository) = reference.endpoint();
         let scheme = if self.is_insecure(reference) { "http" } else { "https" };
@@ -196,7 +195,7 @@ impl Origins {
         self.registry_url(reference, "manifests", "")
     }
 
-    /// Whether `s3://` URLs lead anywhere.
+    /// Whether an object store is configured.
     pub(crate) fn has_s3(&self) -> bool {
         self.s3.is_some()
     }
@@ -264,7 +263,7 @@ impl Origins {
     /// server fails, its response is returned.
     async fn send(&self, url: &Url, headers: HeaderMap) -> Result<Response, FetchError> {
         let response = self.request(url).headers(headers.clone()).send().await?;
-        // A server that the first one points to speaks for itself only.
+        // Ignore a challenge from another origin after a redirect.
         let is_asked = response.url().origin() == url.origin();
         if response.status() != StatusCode::UNAUTHORIZED || !is_asked {
             return Ok(response);
@@ -291,8 +290,8 @@ impl Origins {
         self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The token that the server of `asked` wants to see. Who the cache is follows from that server, and not from the one
-    /// that it names: anybody can name one that knows the cache.
+    /// Builds the token request for `asked`. Credentials are chosen by that server and not by the
+    /// realm, because any server can name a realm for which the cache has credentials.
     fn token_request(&self, asked: &Url, challenge: &Challenge) -> Option<RequestBuilder> {
         let url = challenge.token_url();
         if !is_private(&url) && !self.is_named_insecure(asked) {
@@ -308,11 +307,11 @@ impl Origins {
         Some(request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded"))
     }
 
-    /// A request for a URL, with the token or the credentials for its server. A redirection to
-    /// another server does not take them along.
+    /// A request for a URL, with the token or the credentials for its server. They are not
+    /// forwarded on a redirect to another server.
     fn request(&self, url: &Url) -> RequestBuilder {
         if let Some(signed) = self.s3.as_ref().filter(|_| url.scheme() == S3_SCHEME) {
-            // One that cannot be signed is refused by its scheme.
+            // An unsignable URL keeps its `s3` scheme, which the client rejects.
             return self.client.get(signed.signed(url).unwrap_or_else(|| url.clone()));
         }
         let request = self.source_client().get(url.clone());
@@ -325,7 +324,7 @@ impl Origins {
         self.with_credentials(request, url)
     }
 
-    /// Tells who the cache is to the server of `url`, if it is somebody there.
+    /// Adds the credentials for the server of `url`, if any.
     fn with_credentials(&self, request: RequestBuilder, url: &Url) -> RequestBuilder {
         match self.login_for(url).filter(|it| it.username != TOKEN_USER) {
             Some(login) => request.basic_auth(&login.username, Some(&login.password)),
@@ -404,7 +403,7 @@ fn client_builder(config: &HttpConfig) -> io::Result<ClientBuilder> {
     Ok(client)
 }
 
-/// Whether nobody on the way can read what the server of `url` is told.
+/// Whether requests to `url` are encrypted.
 fn is_private(url: &Url) -> bool {
     url.scheme() == "https"
 }
@@ -418,7 +417,7 @@ fn is_at(server: &str, url: &Url) -> bool {
         || (url.port().is_none() && server.eq_ignore_ascii_case(host))
 }
 
-/// What a token is given out for: a repository, of which a URL names a manifest or a blob.
+/// The scope of a token: the repository of a manifest or blob URL.
 fn token_scope(url: &Url) -> String {
     let path = url.path();
     let end = ["/manifests/", "/blobs/"].iter().find_map(|kind| path.rfind(kind));
@@ -443,7 +442,7 @@ impl Credentials {
     }
 }
 
-/// A URL that may be told: without the login that it may hold.
+/// Strips credentials from a URL, for messages.
 fn without_secrets(url: &str) -> &str {
     url.rsplit_once('@').map_or(url, |(_, host)| host)
 }
@@ -457,7 +456,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn credentials_are_for_one_server() {
+    fn scopes_credentials_to_one_server() {
         let credentials = |host: &str| Credentials {
             host: Some(host.to_owned()),
             username: String::new(),

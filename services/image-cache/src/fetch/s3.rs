@@ -1,4 +1,4 @@
-//! Objects in S3, or in a store that speaks like it: fetched over HTTP by URLs that this cache signs (AWS Signature Version 4).
+//! Fetches objects from S3-compatible stores through presigned URLs (AWS Signature Version 4).
 
 use std::io;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
-/// How long a signed URL is good. Each request has one of its own.
+/// The lifetime of a signed URL. Each request is signed separately.
 const VALID_FOR: Duration = Duration::from_secs(900);
 
 /// Access to an object store; `s3://` sources are refused if unset.
@@ -37,14 +37,14 @@ fn default_region() -> String {
     "us-east-1".to_owned()
 }
 
-/// A store, ready to be asked.
+/// A configured object store.
 pub(super) struct Store {
     endpoint: Url,
     config: S3Config,
 }
 
 impl Store {
-    /// Reads the secret, and sees that buckets can be reached by the endpoint.
+    /// Validates the credentials and the endpoint.
     pub(super) fn new(config: &S3Config) -> io::Result<Self> {
         let invalid = |message: String| io::Error::new(io::ErrorKind::InvalidInput, message);
         credentials(config).map_err(invalid)?;
@@ -63,7 +63,7 @@ impl Store {
         Bucket::new(endpoint, style, name.to_owned(), region)
     }
 
-    /// Where an object `s3://BUCKET/KEY` can be had for the next minutes. None when there is no such URL.
+    /// A short-lived URL for `s3://BUCKET/KEY`, or `None` if it cannot be signed.
     pub(super) fn signed(&self, object: &Url) -> Option<Url> {
         let bucket = self.bucket(object.host_str()?).ok()?;
         let key = object.path().strip_prefix('/')?;
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_is_reached_in_its_bucket_and_signed_by_the_key() {
+    fn signs_object_url_for_bucket() {
         let object = "s3://images/debian%2012/disk.qcow2".parse().unwrap();
         for (in_host, expected) in [
             (false, "https://s3.example:9000/images/debian%2012/disk.qcow2"),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_login_and_an_endpoint_that_is_none_are_refused() {
+    fn rejects_partial_credentials_and_invalid_endpoint() {
         let half = S3Config { access_key_id: Some("KEY".to_owned()), ..config(false) };
         assert!(Store::new(&half).is_err_and(|error| error.to_string().contains("go together")));
         for endpoint in ["ftp://s3.example", "s3.example"] {

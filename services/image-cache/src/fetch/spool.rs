@@ -1,4 +1,4 @@
-//! A source that is stored as it comes, for a decoder to read.
+//! Spools a download to a file that a decoder reads concurrently.
 
 use std::fs::File;
 use std::io;
@@ -16,7 +16,8 @@ pub(crate) struct Spool {
 }
 
 impl Spool {
-    /// A file that has `available_bytes` and will have `total_bytes`, if that is known; and what its readers are told.
+    /// A file that has `available_bytes` and will have `total_bytes`, if that is known, and a
+    /// channel of length updates for its readers.
     pub(crate) fn new(
         file: File,
         available_bytes: u64,
@@ -27,16 +28,16 @@ impl Spool {
         (Self { file, growth }, readers)
     }
 
-    /// Writes the next bytes. Answers whether there is still a reader.
+    /// Writes the next bytes. Returns whether there is still a reader.
     pub(crate) fn append(&self, bytes: &[u8]) -> io::Result<bool> {
         self.file.write_all_at(bytes, self.available_bytes())?;
         self.growth.send_modify(|growth| growth.available_bytes += bytes.len() as u64);
         Ok(!self.growth.is_closed())
     }
 
-    /// Says that all came that will come. Space that was taken for more is free again.
+    /// Marks the end of the data and frees unused preallocated space.
     pub(crate) fn end(&self) {
-        // Where that fails it is when the file is removed.
+        // If this fails, the space is freed when the file is removed.
         let _ = self.file.set_len(self.available_bytes());
         self.growth.send_modify(Growth::end);
     }
@@ -45,13 +46,13 @@ impl Spool {
         self.growth.borrow().available_bytes
     }
 
-    /// The length, if it was announced or all came.
+    /// The length, if it was announced or the download has ended.
     pub(crate) fn known_total_bytes(&self) -> Option<u64> {
         self.growth.borrow().total_bytes
     }
 }
 
-/// What is told of a file that is all there.
+/// The length channel of a complete file.
 pub(crate) fn whole(source: &File) -> io::Result<watch::Receiver<Growth>> {
     let bytes = source.metadata()?.len();
     let whole = Growth { available_bytes: bytes, total_bytes: Some(bytes), ended: true };

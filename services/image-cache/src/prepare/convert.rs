@@ -1,4 +1,4 @@
-//! From a raw image to a pack and a manifest, synced, under temporary names.
+//! Writes and syncs a pack and its manifest under temporary names.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -56,7 +56,7 @@ pub(crate) struct Packed {
     pub(crate) raw_digest: RawDigest,
 }
 
-/// The files that a preparation makes, open.
+/// The open output files of a preparation.
 pub(crate) struct Output {
     pack: File,
     pack_path: PathBuf,
@@ -65,7 +65,7 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// Makes the files, and takes `reserved_bytes` of space for the pack.
+    /// Creates the files and preallocates `reserved_bytes` for the pack.
     pub(crate) fn create(
         pack_path: &Path,
         reserved_bytes: u64,
@@ -85,7 +85,6 @@ impl Output {
     }
 }
 
-/// How to make a pack.
 pub(crate) struct Packing<'a> {
     pub(crate) source_url: &'a str,
     pub(crate) raw_algorithm: Algorithm,
@@ -93,9 +92,8 @@ pub(crate) struct Packing<'a> {
     pub(crate) may_defer_digest: bool,
     pub(crate) level: i32,
     pub(crate) workers: NonZeroUsize,
-    /// Hears how many bytes are done, and of how many; 0 while that is unknown.
+    /// Receives the done and total bytes. The total is 0 while unknown.
     pub(crate) progress: &'a dyn Fn(u64, u64),
-    /// Whether nobody wants the pack any more.
     pub(crate) is_cancelled: &'a dyn Fn() -> bool,
 }
 
@@ -157,15 +155,15 @@ pub(super) fn store_manifest(
     stored.map_err(|source| PrepareError::storage("write", path, source))
 }
 
-/// How much of a pack is sent to the disk at once.
+/// The interval at which writeback is started.
 const FLUSH_BYTES: u64 = 8 << 20;
 
-/// The pack's file. Refuses to be written when the work is cancelled, which ends it.
+/// The pack's writer. Fails after cancellation, which aborts the packing.
 struct Sink<'a> {
     file: &'a File,
     is_cancelled: &'a dyn Fn() -> bool,
     written_bytes: u64,
-    /// Of these, how many are on their way to the disk.
+    /// The prefix whose writeback has started.
     flushed_bytes: u64,
 }
 
@@ -174,11 +172,11 @@ impl<'a> Sink<'a> {
         Self { file, is_cancelled, written_bytes: 0, flushed_bytes: 0 }
     }
 
-    /// Has the disk begin with what was written, so that little is left to wait for at the end. On Linux that is what this advice
-    /// does with pages that are not on the disk yet; it drops only others.
+    /// Starts writeback, to shorten the final sync. On Linux, `DontNeed` starts writing dirty pages
+    /// and drops only clean ones.
     fn begin_flush(&mut self) {
         let length = NonZeroU64::new(self.written_bytes - self.flushed_bytes);
-        // A file system that does not know it writes later.
+        // Best effort: otherwise the data is written later.
         let _ = fadvise(self.file, self.flushed_bytes, length, Advice::DontNeed);
         self.flushed_bytes = self.written_bytes;
     }

@@ -1,5 +1,6 @@
-//! Copies an image that a peer has prepared. Every frame is checked against the manifest, and the manifest against the
-//! image's id, so that a peer with a failing disk does no more harm than one that is away.
+//! Copies an image that a peer has prepared. Every frame is checked against the manifest, and the
+//! manifest against the image's id, so that a peer with a failing disk does no more harm than an
+//! unreachable one.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -24,7 +25,7 @@ use crate::space;
 /// How long a copy may take, resumptions included.
 const COPY_LIMIT: Duration = Duration::from_secs(24 * 3600);
 
-/// What a peer says of an image.
+/// A peer's description of an image.
 struct Described {
     id: ManifestDigest,
     url: String,
@@ -69,12 +70,12 @@ pub(super) async fn convert(
         Ok(Converted { staged, format: described.format, source_bytes: described.source_bytes })
     });
     let (fed, copied) = tokio::join!(feed, copy);
-    // A cut says more than the frame that it cut.
+    // Prefer the download's error to the truncated frame that it caused.
     fed?;
     copied
 }
 
-/// Reads what a peer says of an image; none when it makes no sense.
+/// Parses a peer's description, or returns `None` if it is invalid.
 fn describe(found: &Found) -> Option<Described> {
     let ResolvedImage { id, source_format, raw_size_bytes, raw_hash_algo, raw_hash_value, .. } =
         found.image.resolved.as_ref()?;
@@ -89,11 +90,11 @@ fn describe(found: &Found) -> Option<Described> {
     })
 }
 
-/// Where a peer lets this cache read the image.
+/// The image's URL at the peer, signed if there is a key.
 fn readable_url(preparation: &Preparation, described: &Described) -> String {
     let now = bessemer_runtime::clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let expires_unix_seconds = (now + COPY_LIMIT).as_secs();
-    // Of no deployment, but of the site's own.
+    // The nil deployment stands for the site itself.
     let permit = Permit { deployment: Uuid::nil(), expires_unix_seconds };
     let keys = &preparation.shared.permit_keys;
     let signed = keys.first().and_then(|key| permit.sign_url(&described.url, key));
@@ -108,8 +109,7 @@ fn url_of(found: &Found, image_url: &str, what: &str) -> Result<Url, PrepareErro
     })
 }
 
-/// Writes the frames that `body` begins with, each when it was found right, and the seek table, which follows from
-/// the manifest.
+/// Verifies and writes each frame of `body`, then appends the seek table derived from the manifest.
 fn copy_frames(
     preparation: &Preparation,
     manifest: &Manifest,

@@ -1,4 +1,4 @@
-//! Preparations whose source has to be decoded: what a decoder is told, and what is made of its answer.
+//! Runs a decoder for a preparation and validates its output.
 
 use std::fs::File;
 use std::io;
@@ -14,7 +14,7 @@ use crate::decode::{self, Answer, Growth, Job, Work};
 use crate::error::PrepareError;
 
 impl Preparation {
-    /// Has the source decoded and made into a pack. Answers the format of its image too.
+    /// Decodes the source into a pack. Also returns the image's format.
     pub(super) async fn decode(
         self: &Arc<Self>,
         source: File,
@@ -38,7 +38,6 @@ impl Preparation {
         }
     }
 
-    /// Has a decoder work on the source.
     pub(crate) async fn run_decoder(
         &self,
         work: Work,
@@ -63,8 +62,8 @@ impl Preparation {
     }
 }
 
-/// The manifest that a decoder wrote, if it has at most `limit_bytes`, makes sense, and its pack is as long as it says.
-/// Whether the pack's frames are what it says is seen whenever they are read.
+/// Validates the decoder's manifest: at most `limit_bytes`, well-formed, and consistent with the
+/// pack's length. Frames are verified on every read.
 fn checked_manifest(
     pack: &Path,
     manifest_file: &Path,

@@ -10,7 +10,6 @@ use tokio_util::sync::CancellationToken;
 use crate::catalogue::{Entry, Key};
 use crate::error::PrepareError;
 
-/// What a preparation is doing.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Phase {
     Resolving,
@@ -37,7 +36,7 @@ impl Phase {
 /// How a preparation ended.
 pub(crate) type Outcome = Arc<Result<Entry, PrepareError>>;
 
-/// What callers see of a preparation.
+/// The state of a preparation that callers observe.
 #[derive(Clone, Debug)]
 pub(crate) struct JobState {
     pub(crate) phase: Phase,
@@ -45,14 +44,14 @@ pub(crate) struct JobState {
     /// 0 while unknown.
     pub(crate) total_bytes: u64,
     pub(crate) phase_since: Instant,
-    /// Whether one of the callers waits for the image, and not all want it prepared ahead.
+    /// Whether any caller waits for the image, rather than prefetching it.
     is_awaited: bool,
     /// The project that has started it, until the site joins.
     project: Option<String>,
     pub(crate) outcome: Option<Outcome>,
 }
 
-/// Where a preparation tells how far it is.
+/// Publishes a preparation's progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Progress {
     state: Arc<watch::Sender<JobState>>,
@@ -118,8 +117,8 @@ impl Progress {
         });
     }
 
-    /// Tells how far the present phase is. While a source is downloaded and converted at once, the
-    /// download is what is told until it ends.
+    /// Reports the progress of a phase. While downloading and converting overlap, the download
+    /// takes precedence.
     pub(crate) fn report(&self, phase: Phase, done_bytes: u64, total_bytes: u64) {
         self.state.send_if_modified(|state| {
             let downloads =
@@ -137,9 +136,9 @@ impl Progress {
         });
     }
 
-    /// Returns as soon as somebody waits for the image.
+    /// Returns as soon as a caller waits for the image.
     pub(crate) async fn awaited(&self) {
-        // Fails without a sender only, and that is here.
+        // Cannot fail, because `self` holds the sender.
         let _ = self.state.subscribe().wait_for(|state| state.is_awaited).await;
     }
 
@@ -182,8 +181,8 @@ pub(crate) type Job = watch::Receiver<JobState>;
 pub(crate) struct Jobs(Mutex<HashMap<Key, Progress>>);
 
 impl Jobs {
-    /// The job of a key; if there is none, what `begin` finds or starts. No two callers are in
-    /// `begin` at once, so what it looks up cannot be outdated by a job that ends meanwhile.
+    /// Joins the job for `key`, or else calls `begin`. That runs under the lock, so its lookup
+    /// cannot race with a finishing job.
     pub(crate) fn join_or<E>(
         &self,
         key: &Key,
@@ -239,14 +238,13 @@ impl Jobs {
     }
 }
 
-/// What a caller began that found no job.
+/// The result of `begin` in `join_or`.
 pub(crate) enum Begun {
-    /// Nothing: the image is there.
+    /// The image is already prepared.
     Prepared(Box<Entry>),
     Job(Progress),
 }
 
-/// What a caller gets.
 pub(crate) enum Joined {
     Prepared(Box<Entry>),
     Job(Job),

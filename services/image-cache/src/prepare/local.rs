@@ -1,4 +1,4 @@
-//! Prepares files on this host, where they are.
+//! Prepares local files without copying them.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -27,7 +27,7 @@ pub(super) async fn convert(
         let file = open_source(&preparation.shared, &path)?;
         let failed = |error| unreadable(preparation, &error);
         let version = file_version(&file).map_err(failed)?;
-        // Another file may have taken its name while the preparation waited for its turn.
+        // The file may have been replaced while the preparation was queued.
         if preparation.expected.is_none() && preparation.request.key(&version) != preparation.key {
             return Err(changed(preparation));
         }
@@ -41,7 +41,7 @@ pub(super) async fn convert(
     if after.await? == before {
         return converted;
     }
-    // Whatever was found out is of no one version of it.
+    // The result may mix several versions of the file.
     Err(changed(preparation))
 }
 
@@ -80,7 +80,7 @@ async fn convert_file(
     let growth = whole(&file).map_err(|error| unreadable(preparation, &error))?;
     let (digest, converted) =
         tokio::join!(digest_of(preparation, again), preparation.decode(file, growth));
-    // What a wrong digest explains is told as a wrong digest.
+    // Report a checksum mismatch in place of an error that it explains.
     if let Some(digest) = digest?
         && converted.as_ref().err().is_none_or(PrepareError::may_be_damage)
     {
@@ -90,7 +90,7 @@ async fn convert_file(
     Ok(Converted { staged, format, source_bytes })
 }
 
-/// The digest of a source, in what the caller expects it in; none if the caller expects none.
+/// Hashes the source with the expected digest's algorithm. `None` if no digest is expected.
 async fn digest_of(
     preparation: &Arc<Preparation>,
     file: File,

@@ -1,4 +1,4 @@
-//! Makes prepared images of sources.
+//! Converts sources to prepared images.
 
 mod convert;
 mod copy;
@@ -38,14 +38,13 @@ const SIZE_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_milli
 const STAGED_PACK: &str = "pack";
 const STAGED_MANIFEST: &str = "manifest";
 
-/// One preparation: what is asked for, with everything resolved that has to be known beforehand.
+/// A fully resolved request to prepare an image.
 pub(crate) struct Preparation {
     pub(crate) shared: Arc<Shared>,
     pub(crate) request: Request,
-    /// How the source is reached.
     pub(crate) origins: Arc<Origins>,
     pub(crate) key: Key,
-    /// What the source must have; nothing for a local file that came without.
+    /// The source's expected digest, if known.
     pub(crate) expected: Option<Digest>,
     /// zstd level of the chunks.
     pub(crate) level: i32,
@@ -79,7 +78,7 @@ impl Preparation {
         .await
     }
 
-    /// What another cache has of the image; none when no other one has it, or it cannot be had from there.
+    /// Copies the image from a peer. `None` if no peer has it or the copy fails.
     async fn copy_of_peer(self: &Arc<Self>) -> Option<Converted> {
         let found = self.shared.replicas.find(&self.key).await?;
         match copy::convert(self, &found).await {
@@ -154,7 +153,7 @@ impl Preparation {
         tokio::task::spawn_blocking(move || work(&this)).await.map_err(|_| PrepareError::Lost)?
     }
 
-    /// Where a registry has the file that was found to be meant.
+    /// The URL of the resolved blob.
     pub(crate) fn blob_url(&self, reference: &Reference) -> Url {
         let digest = self.expected.map(|digest| digest.to_string()).unwrap_or_default();
         self.origins.registry_url(reference, "blobs", &format!("sha256:{digest}"))
@@ -201,8 +200,7 @@ impl Preparation {
         })
     }
 
-    /// Makes the pack of a raw image, whose bytes are those of the source. No space is reserved: all of the image's would be
-    /// many times what most packs take.
+    /// Packs a raw source. No space is reserved, because most packs are far smaller than the image.
     fn pack_raw<R: RawSource>(
         &self,
         raw: &R,
@@ -232,7 +230,7 @@ impl Preparation {
         (staged(STAGED_PACK), staged(STAGED_MANIFEST))
     }
 
-    /// What the source's digest was given in, if one was.
+    /// The algorithm of the expected digest, if any.
     fn given(&self) -> Option<Algorithm> {
         self.expected.map(|digest| digest.algorithm())
     }
@@ -256,7 +254,7 @@ impl Preparation {
         }
     }
 
-    /// Whether the source is what the caller expects.
+    /// Checks `found` against the expected digest.
     pub(crate) fn check_digest(&self, found: Digest) -> Result<(), PrepareError> {
         match self.expected {
             Some(expected) if expected != found => Err(PrepareError::ChecksumMismatch {
@@ -304,7 +302,7 @@ impl Preparation {
         .await
     }
 
-    /// Puts the image in its place. Everything about it was checked.
+    /// Adds the verified image to the catalogue.
     fn publish(&self, converted: Converted) -> Result<Entry, PrepareError> {
         let Converted { staged, format, source_bytes } = converted;
         let Staged { manifest, raw_digest, .. } = &staged;

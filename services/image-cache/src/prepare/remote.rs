@@ -1,9 +1,9 @@
-//! Prepares HTTP sources while they are downloaded.
+//! Prepares HTTP sources during their download.
 //!
-//! A raw image of known length is converted as it streams by; nothing of it is stored but its
-//! pack. Everything else is stored while it lasts, for a qcow2 is read at random, and converted as
-//! far as it is there. What is stored survives a restart and is resumed if the server still has
-//! the same ETag. Nothing is published before the source's digest is known to be right.
+//! A raw image of known length is streamed straight into its pack. Other sources are spooled to
+//! disk, because formats such as qcow2 need random access, and are converted as data arrives. A
+//! partial download survives a restart and is resumed if the ETag is unchanged. Nothing is
+//! published before the source's digest is verified.
 
 use std::fs::File;
 use std::io::Read;
@@ -37,7 +37,8 @@ pub(super) async fn convert(
         let download = download.until(abandoned.clone());
         let is_resumed = download.position_bytes() > 0;
         match convert_download(preparation, download).await {
-            // What was stored may be damaged, as after a power failure, and even look like another format. It is forgotten now.
+            // After a power failure the stored part may be corrupt, and may even look like another
+            // format. It has been discarded, so retry.
             Err(
                 PrepareError::ChecksumMismatch { .. }
                 | PrepareError::Decoding { may_be_damage: false, .. },
@@ -65,7 +66,7 @@ async fn convert_download(
     spool_and_convert(preparation, download, start, resumed_bytes).await
 }
 
-/// What is stored of an earlier download, and its ETag.
+/// The length and ETag of a stored partial download.
 fn resumable(preparation: &Preparation) -> Option<(u64, String)> {
     let (layout, key) = (&preparation.shared.layout, &preparation.key);
     let etag = std::fs::read_to_string(layout.etag(key)).ok()?;
@@ -82,7 +83,7 @@ pub(super) fn forget_part(preparation: &Preparation) {
     }
 }
 
-/// As much as probing wants, or all of a shorter source.
+/// Reads enough for format detection, or all of a shorter source.
 async fn first_bytes(download: &mut Download) -> Result<Bytes, PrepareError> {
     let mut start = BytesMut::new();
     while start.len() < PROBE_BYTES {
@@ -112,7 +113,7 @@ async fn stream_raw(
     Ok(Converted { staged, format: DiskFormat::Raw, source_bytes: total_bytes })
 }
 
-/// Stores the download and converts what is there at the same time.
+/// Spools the download and converts it concurrently.
 async fn spool_and_convert(
     preparation: &Arc<Preparation>,
     download: Download,
@@ -129,7 +130,7 @@ async fn spool_and_convert(
     let stored = source.try_clone().map_err(|error| preparation.cut_short(&error))?;
     let encoded = encoded(preparation, &download, &source)?;
     let (spool, growth) = Spool::new(file, resumed_bytes, total_bytes);
-    // A damaged source is read to its end: its digest tells more than the damage.
+    // Read a corrupt source to its end, because a checksum mismatch is the better diagnosis.
     let mut wanted = Some(growth.clone());
     let (body, feed) = Body::of(start, download);
     let spool = preparation.blocking(move |preparation| {
@@ -153,7 +154,7 @@ async fn spool_and_convert(
     };
     let (fed, spooled, converted) = tokio::join!(feed, spool, conversion);
     drop(wanted);
-    // What a cut download left is kept for the next attempt, if that can see whether the source is still the same.
+    // Keep an interrupted download if the next attempt can check that the source is unchanged.
     let is_cut =
         matches!(fed, Err(PrepareError::SourceUnreachable { .. } | PrepareError::Truncated { .. }));
     if !(is_cut && is_resumable) {
@@ -211,8 +212,8 @@ fn pack_stored(preparation: &Preparation, file: File) -> Result<Staged, PrepareE
     })
 }
 
-/// The file for the download, to be written, and to be read. Its space is taken at once, so that a disk that is too
-/// small is found out before anything is downloaded, and not by another preparation.
+/// Opens the spool file for writing and for reading. Its space is preallocated, so that a full disk
+/// fails this preparation before the download, rather than another one later.
 fn open_part(
     preparation: &Preparation,
     resumed_bytes: u64,
@@ -223,7 +224,7 @@ fn open_part(
     let (path, etag_path) = (layout.part(key), layout.etag(key));
     let open = || {
         if resumed_bytes == 0 {
-            // The ETag of what was stored before must not vouch for what comes now.
+            // The old ETag does not apply to the new data.
             durable::remove(&etag_path)?;
         }
         let file =
@@ -248,8 +249,8 @@ fn open_part(
     Ok((file, source))
 }
 
-/// Stores and hashes a source as it comes. Answers its digest, or nothing when the conversion
-/// failed for good and nobody wants it.
+/// Spools and hashes a source. Returns its digest, or `None` if the conversion has failed
+/// permanently.
 fn store(
     preparation: &Preparation,
     mut body: Body,
@@ -301,7 +302,7 @@ fn hash(mut stored: impl Read, hasher: &mut Hasher) -> std::io::Result<()> {
 }
 
 impl Preparation {
-    /// A source whose bytes do not come: the download tells why.
+    /// The error for a source that ended early. The download reports the cause.
     fn cut_short(&self, error: &std::io::Error) -> PrepareError {
         PrepareError::Truncated {
             source_url: self.source_url().to_owned(),
@@ -321,7 +322,7 @@ pub(crate) async fn download_whole(
     let total_bytes = download.total_bytes();
     let encoded = encoded(preparation, &download, &file)?;
     let reserved = preparation.blocking(move |preparation| {
-        // What does not fit is not to fill the disk before that is found out.
+        // Fail before an oversized source fills the disk.
         if let Some(total_bytes) = total_bytes {
             let part = preparation.shared.layout.part(&preparation.key);
             space::reserve(&file, &part, total_bytes)?;

@@ -1,18 +1,18 @@
-//! Tokens: what a registry asks for and another server gives out.
+//! Bearer token authentication for registries.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use url::Url;
 
-/// What a registry wants to see a token for (RFC 6750, and the Docker token specification).
+/// A registry's bearer challenge (RFC 6750, and the Docker token specification).
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Challenge {
     realm: Url,
     parameters: BTreeMap<String, String>,
 }
 
-/// The answer of a token server. Some call it one way, some the other.
+/// A token server's response. Servers use either field name.
 #[derive(Deserialize)]
 pub(crate) struct Token {
     token: Option<String>,
@@ -33,7 +33,7 @@ impl Token {
 }
 
 impl Challenge {
-    /// Reads a `WWW-Authenticate` header, if it is about tokens.
+    /// Parses a `WWW-Authenticate` header with the `Bearer` scheme.
     pub(crate) fn parse(header: &str) -> Option<Self> {
         let (scheme, rest) = header.split_once(' ')?;
         if !scheme.eq_ignore_ascii_case("bearer") {
@@ -55,7 +55,6 @@ impl Challenge {
         (self.realm.clone(), form)
     }
 
-    /// Where the token is had.
     pub(crate) fn token_url(&self) -> Url {
         let mut url = self.realm.clone();
         for name in ["service", "scope"] {
@@ -67,7 +66,7 @@ impl Challenge {
     }
 }
 
-/// `name="value"` pairs between commas. None when it is something else.
+/// Parses comma-separated `name="value"` pairs. `None` if malformed.
 fn parameters(mut text: &str) -> Option<BTreeMap<String, String>> {
     let mut found = BTreeMap::new();
     loop {
@@ -90,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_challenge_says_where_the_token_is_had() {
+    fn builds_token_url_from_challenge() {
         for (header, expected) in [
             (
                 r#"Bearer realm="https://auth.example/token",service="registry",scope="repository:a/b:pull,push""#,

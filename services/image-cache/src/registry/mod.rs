@@ -1,4 +1,4 @@
-//! Images in container registries: what a reference stands for, and who the cache is to a registry.
+//! Container registries: reference resolution and authentication.
 
 mod challenge;
 mod pin;

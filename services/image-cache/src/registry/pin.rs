@@ -1,4 +1,4 @@
-//! Which container a reference means now: its manifest's digest, which means it for good.
+//! Pins a container reference to its immutable manifest digest.
 
 use std::sync::Arc;
 

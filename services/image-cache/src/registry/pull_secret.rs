@@ -1,4 +1,4 @@
-//! Who a caller is to a registry.
+//! A caller's registry credentials.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ impl fmt::Debug for PullSecret {
 }
 
 impl PullSecret {
-    /// How the caller's registry is reached, and no other server: with this login, or without one as the cache itself.
+    /// The client for the caller's registry, which must not be used for other servers. An empty
+    /// secret selects the cache's own credentials.
     pub(crate) fn log_in(&self, origins: &Arc<Origins>) -> Result<Arc<Origins>, PrepareError> {
         if self.0.is_empty() {
             return Ok(Arc::clone(origins));
@@ -46,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pull_secret_is_name_and_password() {
+    fn parses_pull_secret() {
         let login = |text: String| PullSecret(text).login();
         assert_eq!(login(BASE64.encode("me:a:b\n")), Some(("me".to_owned(), "a:b".to_owned())));
         assert_eq!(login(BASE64.encode("me")), None);

@@ -21,12 +21,12 @@ pub(crate) struct Reference {
     pub(crate) version: Version,
 }
 
-/// Which of a repository's images.
+/// Selects an image in a repository.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Version {
-    /// Whatever the registry says today.
+    /// A mutable tag.
     Tag(String),
-    /// The one whose manifest has this SHA-256.
+    /// The SHA-256 of a manifest.
     Digest(Digest),
 }
 
@@ -43,10 +43,10 @@ impl Reference {
         (DOCKER_HUB[0], format!("{namespace}{}", self.repository))
     }
 
-    /// Reads what follows `oci://`.
+    /// Parses the text after `oci://`.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// A description of the syntax error.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let (name, digest) = match text.split_once('@') {
             Some((name, digest)) => {
@@ -74,7 +74,7 @@ impl Reference {
         if !is_tag(tag) {
             return Err(format!("`{tag}` is not a tag"));
         }
-        // With a digest the tag is for people.
+        // A digest overrides the tag.
         let version = digest.map_or_else(|| Version::Tag(tag.to_owned()), Version::Digest);
         Ok(Self { host: host.to_ascii_lowercase(), repository: repository.to_owned(), version })
     }
@@ -115,7 +115,7 @@ mod tests {
     const DIGEST: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
 
     #[test]
-    fn references_are_read_as_other_tools_read_them() {
+    fn parses_references_like_other_tools() {
         let digest = || Version::Digest(Digest::parse(DIGEST).unwrap());
         let tag = |tag: &str| Version::Tag(tag.to_owned());
         for (text, host, repository, version) in [
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_reference_is_refused() {
+    fn rejects_invalid_references() {
         let long = format!("h/r:{}", "a".repeat(129));
         for text in [
             "",
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn docker_hub_is_asked_at_its_api_host() {
+    fn maps_docker_hub_to_api_host() {
         for (given, host, repository) in [
             ("docker.io/debian:12", "registry-1.docker.io", "library/debian"),
             ("index.docker.io/team/os:1", "registry-1.docker.io", "team/os"),

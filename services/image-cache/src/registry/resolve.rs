@@ -1,4 +1,4 @@
-//! From a reference to the one file that it stands for: through an index, if there is one, and a manifest.
+//! Resolves a reference to a single blob, through an optional index and a manifest.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,21 +10,21 @@ use super::reference::{Reference, Version};
 use crate::error::PrepareError;
 use crate::fetch::{Origins, fetch_small};
 
-/// Manifests and indices, by their names here and in Docker's older format.
+/// The OCI and Docker media types of manifests and indices.
 const ACCEPT: &str = "application/vnd.oci.image.manifest.v1+json, application/vnd.oci.image.index.v1+json, \
                       application/vnd.docker.distribution.manifest.v2+json, \
                       application/vnd.docker.distribution.manifest.list.v2+json";
 
 /// The image of a disk in a registry.
 pub(crate) struct Artifact {
-    /// Names it for good.
+    /// The artifact's immutable identifier.
     pub(crate) manifest: Digest,
-    /// Of its file.
+    /// The digest of the image file.
     pub(crate) layer: Digest,
 }
 
-/// What `reference` stands for on machines of an architecture. A tag is looked up now, and never again for
-/// what is made of the answer.
+/// Resolves `reference` for an architecture. A tag is looked up only here; later steps use the
+/// digests.
 pub(crate) async fn resolve(
     origins: &Arc<Origins>,
     reference: &Reference,
@@ -84,7 +84,7 @@ async fn manifest_for(
     }
 }
 
-/// A manifest or an index, and its digest: the one that was asked for, if one was.
+/// Fetches a manifest or an index. Verifies its digest if `version` is one.
 pub(super) async fn fetch(
     origins: &Arc<Origins>,
     reference: &Reference,

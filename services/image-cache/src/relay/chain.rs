@@ -324,7 +324,7 @@ impl Chain {
         let mut member = self.members.remove(index);
         tracing::info!(node.id = member.node, "relay member reads from the caches from now on");
         member.is_detached = true;
-        // Keeps it behind all others, so that it is nobody's parent.
+        // Keeps it behind all others, so that it never becomes a parent.
         member.demotions = u32::MAX;
         self.members.push(member);
     }

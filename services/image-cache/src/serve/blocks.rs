@@ -1,5 +1,5 @@
-//! Lists of the blocks of images, for agents that look on their disks for what an earlier version left there. To make one, a
-//! chunk has to be decoded; so they are kept for the next machine of the fleet.
+//! Caches the block lists with which agents reuse data from an earlier image version. Computing a
+//! list requires decoding its chunk, and a fleet requests the same lists.
 
 use std::collections::HashMap;
 use std::io;
@@ -16,7 +16,7 @@ const LISTS_KEPT: usize = 32 << 10;
 pub(crate) struct BlockLists(Mutex<HashMap<(ManifestDigest, ChunkIndex), Bytes>>);
 
 impl BlockLists {
-    /// The list of a chunk, which `make` makes if it is not there.
+    /// Returns a chunk's list, calling `make` on a miss.
     pub(super) fn get(
         &self,
         image: ManifestDigest,
@@ -30,7 +30,7 @@ impl BlockLists {
         let list = Bytes::from(make()?);
         let mut lists = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if lists.len() >= LISTS_KEPT {
-            // Those in use are soon made again.
+            // Lists in use are soon recomputed.
             lists.clear();
         }
         lists.insert(key, list.clone());

@@ -13,7 +13,7 @@ use crate::error::PrepareError;
 use crate::fetch::Origins;
 use crate::registry::{self, PullSecret, Reference};
 
-/// Answers gRPC calls about containers.
+/// The gRPC service for containers.
 pub(crate) struct Containers(pub(crate) Arc<Shared>);
 
 #[tonic::async_trait]

@@ -1,4 +1,4 @@
-//! Reads packs, frame by frame, and lets no damaged one through.
+//! Reads packs and verifies every frame.
 
 use std::fs::File;
 use std::io;
@@ -22,10 +22,10 @@ pub(super) struct OpenPack {
     pub(super) block_lists: Arc<BlockLists>,
 }
 
-/// What is read of a pack.
+/// A representation in which a pack is served.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum View {
-    /// Its own bytes.
+    /// The pack file itself.
     Pack,
     /// The raw image in it.
     Raw,
@@ -34,7 +34,7 @@ pub(super) enum View {
 }
 
 impl View {
-    /// What monitoring calls it.
+    /// The metrics label.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Pack => "pack",
@@ -101,7 +101,7 @@ impl OpenPack {
 
     fn pack_piece(&self, range: &Range<u64>) -> io::Result<Bytes> {
         let Some(chunk) = self.manifest.chunk_at_pack_offset(range.start) else {
-            // Behind the frames is the seek table, which follows from the manifest.
+            // The seek table after the frames is derived from the manifest.
             let table = Bytes::from(self.manifest.seek_table());
             return Ok(cut(table, self.manifest.frames_bytes(), range));
         };

@@ -30,10 +30,10 @@ use crate::prepare::{Job, JobState, Joined, Outcome};
 use crate::registry::PullSecret;
 use crate::{digests, heal, request, resolve};
 
-/// How often callers hear of progress: what a progress bar can show.
+/// The interval between progress messages, suited to a progress bar.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Answers gRPC calls.
+/// The gRPC service for images.
 pub(crate) struct Images(pub(crate) Arc<Shared>);
 
 type PrepareStream = Pin<Box<dyn Stream<Item = Result<v1::PrepareImageResponse, Status>> + Send>>;
@@ -167,7 +167,7 @@ impl Images {
         } else {
             config.compression_level
         };
-        // zstd's own range; who says another one has it from nowhere.
+        // Clamp the caller's level to the range that the configuration accepts.
         let level = asked.compression_level.map_or(level, |level| level.clamp(-50, 19));
         let joined = if asked.raw_hash_value.is_empty() && asked.image_id.is_empty() {
             self.0.prepare(request.clone(), level).await.map_err(|error| error.to_status())?
@@ -191,7 +191,7 @@ impl Images {
             .catalogue
             .find(reference)
             .map_err(|error| PrepareError::not_found(error.to_string(), reference))?;
-        // The catalogue holds no entry whose id is none.
+        // Catalogue entries always have valid ids.
         let id = entry.id.parse().map_err(|_| PrepareError::Lost.to_status())?;
         Ok((entry, id))
     }
@@ -213,7 +213,7 @@ impl Images {
     }
 }
 
-/// Verifies an image; tells the caller now and then how far it is.
+/// Verifies an image and reports progress periodically.
 fn verify(
     shared: &Arc<Shared>,
     id: ManifestDigest,
@@ -231,7 +231,7 @@ fn verify(
                 total_bytes,
                 damaged_chunk_count: damaged,
             };
-            // A slow caller hears less often.
+            // Drop updates for a slow caller.
             let _ = caller.try_send(Ok(progress));
         }
         !caller.is_closed() && !shared.stopping().is_cancelled()

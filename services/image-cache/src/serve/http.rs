@@ -79,7 +79,7 @@ async fn serve(
     let pack = open(&shared, id).await?;
     let total_bytes = pack.total_bytes(view);
     let text = |name| request.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
-    // A range of something else than the client holds would be of no use to it.
+    // Ignore the range if `If-Range` names other content.
     let etag = etag(id, view);
     let is_same = text(header::IF_RANGE).is_none_or(|condition| condition == etag);
     let wanted = range::parse(text(header::RANGE).filter(|_| is_same), total_bytes);
@@ -105,8 +105,8 @@ async fn serve(
     Ok((status, response_headers, body).into_response())
 }
 
-/// The body of a response. Its first piece is read before the response begins, so that damage
-/// there is an answer; damage later cuts the response short, which every client notices.
+/// The body of a response. Its first piece is read before the response begins, so that damage there
+/// yields an error status. Later damage truncates the response, which every client notices.
 async fn body(
     shared: Arc<Shared>,
     reader: Reader,
@@ -163,7 +163,7 @@ async fn open(shared: &Arc<Shared>, digest: ManifestDigest) -> Result<OpenPack, 
                 Ok(Some(OpenPack { manifest, file: Arc::new(file), block_lists }))
             }
             (Err(error), _) | (_, Err(error)) => {
-                // Without its files an image cannot be served, without its manifest not be healed.
+                // Missing files cannot be served, and repair needs a valid manifest.
                 if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) {
                     this.catalogue.drop_image(digest)?;
                 }
@@ -181,7 +181,7 @@ async fn open(shared: &Arc<Shared>, digest: ManifestDigest) -> Result<OpenPack, 
         },
         Ok(Err(error)) => {
             let status = match error.kind() {
-                // Not gone for good: whoever waits for it has it prepared again.
+                // Not permanent: a waiting conductor prepares the image again.
                 io::ErrorKind::NotFound | io::ErrorKind::InvalidData => StatusCode::NOT_FOUND,
                 _ => StatusCode::INTERNAL_SERVER_ERROR,
             };
@@ -202,7 +202,7 @@ fn etag(id: ManifestDigest, view: View) -> String {
     }
 }
 
-/// Headers of everything: immutable bytes, in ranges if wanted.
+/// Headers common to all views: immutable content with range support.
 fn headers(id: ManifestDigest, view: View) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));

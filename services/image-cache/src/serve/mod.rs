@@ -1,4 +1,4 @@
-//! The faces of the cache: gRPC for who wants images prepared, HTTP for who wants their bytes.
+//! The cache's servers: gRPC for preparing images, and HTTP for downloading them.
 
 mod blocks;
 mod containers;

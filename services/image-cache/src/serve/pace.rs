@@ -1,4 +1,4 @@
-//! Bounds how fast the cache sends. Those who read take turns of a few KiB, so each gets the same share.
+//! Send rate limits. Clients are served round-robin in small quanta, so that they share equally.
 
 use std::collections::HashMap;
 use std::io;
@@ -11,28 +11,29 @@ use tokio::time::Instant;
 
 use super::reader::Client;
 
-/// What is sent in a turn, in bytes.
+/// The quantum sent in one turn.
 const TURN_BYTES: usize = 64 << 10;
 
-/// By how much the sending may be ahead of the rate: timers are late by a millisecond or two, which is made up for.
+/// How far sending may run ahead of the rate. Compensates for timers that fire a millisecond or two
+/// late.
 const AHEAD: Duration = Duration::from_millis(20);
 
-/// A rate that is kept, by all together who send at it.
+/// A shared rate limiter.
 #[derive(Debug)]
 struct Pace {
     bytes_per_second: u64,
-    /// When all that was granted is sent, at that rate.
+    /// The time at which all granted bytes will have been sent.
     sent_at: Mutex<Instant>,
 }
 
 impl Pace {
-    /// A pace of so many bytes a second; none when there is no limit, which is 0.
+    /// Returns `None` for 0, which means unlimited.
     fn of(bytes_per_second: u64) -> Option<Self> {
         let sent_at = Mutex::new(Instant::now());
         (bytes_per_second > 0).then_some(Self { bytes_per_second, sent_at })
     }
 
-    /// Waits for a turn of `bytes`. First come, first served: who has had a turn is behind all who wait for theirs.
+    /// Waits for permission to send `bytes`, in FIFO order.
     async fn turn(&self, bytes: usize) {
         let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         let due = {
@@ -46,15 +47,15 @@ impl Pace {
     }
 }
 
-/// What those who read may have of what is sent.
+/// The total and per-client rate limits.
 pub(crate) struct Shares {
     all: Option<Arc<Pace>>,
     client_bytes_per_second: u64,
-    /// Of clients that are being served.
+    /// The lanes of active clients.
     lanes: Mutex<HashMap<Client, Weak<Lane>>>,
 }
 
-/// What the responses to one client take turns by, so that many of them get no more than one.
+/// Serialises one client's responses, so that parallel requests gain no extra bandwidth.
 #[derive(Debug)]
 struct Lane {
     turn: tokio::sync::Mutex<()>,
@@ -68,13 +69,13 @@ pub(super) struct Share {
 }
 
 impl Shares {
-    /// Shares of so many bytes a second, of which each client gets so many at most; 0 is no limit.
+    /// A rate of 0 means unlimited.
     pub(crate) fn new(bytes_per_second: u64, client_bytes_per_second: u64) -> Self {
         let all = Pace::of(bytes_per_second).map(Arc::new);
         Self { all, client_bytes_per_second, lanes: Mutex::default() }
     }
 
-    /// The share of a response to a client; none when nothing bounds it.
+    /// The share of a response to a client; `None` if no limit applies.
     pub(super) fn of(&self, client: Client) -> Option<Share> {
         if self.all.is_none() && self.client_bytes_per_second == 0 {
             return None;
@@ -95,7 +96,7 @@ impl Shares {
 impl Share {
     /// Waits for a turn of `bytes`.
     async fn turn(&self, bytes: usize) {
-        // One response of a client at a time stands in line with the other clients.
+        // Only one response per client queues for the shared limit.
         let _turn = self.lane.turn.lock().await;
         for pace in self.lane.pace.iter().chain(self.all.as_deref()) {
             pace.turn(bytes).await;
@@ -135,7 +136,8 @@ pub(super) fn paced(
 mod tests {
     use super::*;
 
-    /// Clients that read a megabyte each, in so many responses at once; answers when each had it.
+    /// Each client reads a megabyte over its number of parallel responses. Returns their finish
+    /// times.
     async fn read(shares: &Shares, responses: &[usize]) -> Vec<f64> {
         let began = Instant::now();
         let reads = responses.iter().enumerate().map(|(number, &responses)| async move {
@@ -155,7 +157,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_rate_is_kept_and_clients_share_evenly_however_many_responses_each_has() {
+    async fn shares_rate_equally_regardless_of_response_count() {
         let shares = Shares::new(8 << 20, 0);
         let seconds = read(&shares, &[1, 1, 8, 2]).await;
         let (first, last) = (
@@ -169,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_clients_responses_keep_its_limit_together_and_no_limit_is_none() {
+    async fn limits_client_across_responses_unless_unlimited() {
         let seconds = read(&Shares::new(64 << 20, 4 << 20), &[4]).await;
         assert!(seconds[0] >= 0.2, "{seconds:?}");
         assert!(Pace::of(0).is_none());

@@ -1,14 +1,12 @@
-//! Answers to requests that get no bytes. The body says why, for people and for programs.
+//! HTTP error responses, with a machine-readable reason and a message.
 
 use ::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bessemer_image::pack::ManifestDigest;
 
-/// What a client should wait before it asks again for an image that is being healed. A heal reads
-/// the source once; most take a few seconds.
+/// The `Retry-After` during a repair, which reads the source once and usually takes a few seconds.
 const RETRY_AFTER_SECONDS: u32 = 1;
 
-/// Why a request is not answered with bytes.
 #[derive(Debug)]
 pub(super) struct Problem {
     status: StatusCode,

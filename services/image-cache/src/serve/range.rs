@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-/// What a `Range` header asks of a body.
+/// A parsed `Range` header.
 #[derive(Debug, Eq, PartialEq)]
 pub(super) enum Wanted {
     /// All of it: no header, or one that RFC 9110 lets a server ignore.
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_read_as_rfc_9110_says() {
+    fn parses_rfc_9110_ranges() {
         for (header, expected) in [
             (None, Wanted::Whole),
             (Some("bytes=0-9"), Wanted::Part(0..10)),

@@ -1,4 +1,4 @@
-//! Who asks for which image, and whether they may have it.
+//! Identifies and authorises image readers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,16 +15,16 @@ use uuid::Uuid;
 use super::problem::Problem;
 use crate::cache::Shared;
 
-/// Whose responses share one share of what is sent.
+/// The identity to which a rate limit applies.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub(crate) enum Client {
-    /// Where URLs are signed: the machine that is deployed, however it is reached.
+    /// With signed URLs: the deployment, regardless of its address.
     Deployment(Uuid),
-    /// Where they are not.
+    /// Without signed URLs: the peer address.
     Address(IpAddr),
 }
 
-/// Somebody who may read an image.
+/// A client that is authorised to read an image.
 #[derive(Debug)]
 pub(super) struct Reader {
     pub(super) image: ManifestDigest,
@@ -55,7 +55,7 @@ impl FromRequestParts<Arc<Shared>> for Reader {
     }
 }
 
-/// The permit in a URL; none when nobody asks for one.
+/// Verifies a URL's permit. `None` if permits are not required.
 fn checked(
     permit: Option<&str>,
     image: ManifestDigest,

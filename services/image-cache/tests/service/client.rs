@@ -1,4 +1,4 @@
-//! A cache in this process and what tests ask of it.
+//! An in-process cache and client helpers.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ pub(crate) struct Cache {
     handle: Option<Handle>,
 }
 
-/// How a cache in a test is configured unless the test says otherwise.
+/// The default test configuration.
 pub(crate) fn config(directory: &Path) -> Config {
     let files = directory.join("files");
     std::fs::create_dir_all(&files).unwrap();
@@ -63,14 +63,14 @@ impl Cache {
         }
     }
 
-    /// Stops it and answers its directory.
+    /// Stops the cache and returns its directory.
     pub(crate) async fn stop(mut self) -> TempDir {
         self.stop.cancel();
         self.handle.take().unwrap().finished().await.unwrap();
         self.directory
     }
 
-    /// Puts a file where `file://` may name it; answers the URL.
+    /// Writes a file under `file_roots` and returns its URL.
     pub(crate) fn local(&self, name: &str, content: &[u8]) -> String {
         let path = self.directory.path().join("files").join(name);
         std::fs::write(&path, content).unwrap();
@@ -81,7 +81,7 @@ impl Cache {
         prepare(&self.grpc, image).await
     }
 
-    /// The same as the API asks for it ahead of deployments.
+    /// Prepares an image as a prefetch.
     pub(crate) async fn prefetch(&self, image: v1::ImageSpec) -> Result<v1::Image, Status> {
         let request = v1::PrepareImageRequest {
             image: Some(image),
@@ -173,7 +173,7 @@ pub(crate) fn error_info(status: &Status) -> (String, HashMap<String, String>) {
     (info.reason.clone(), info.metadata.clone())
 }
 
-/// Asks again until the answer is something; three minutes are long for everything here.
+/// Polls until `condition` returns a value, for up to three minutes.
 pub(crate) async fn wait_for<T, F: Future<Output = Option<T>>>(
     what: &str,
     mut condition: impl FnMut() -> F,

@@ -15,7 +15,7 @@ use crate::images::{disk, qcow2, sha256};
 use crate::origin::{Origin, Served};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn prepared_images_survive_a_restart_and_debris_does_not() {
+async fn restart_keeps_images_and_removes_orphans() {
     let cache = Cache::start().await;
     let (kept_disk, lost_disk) = (disk(50), disk(51));
     let kept = spec(&cache.local("kept", &kept_disk), "");
@@ -24,7 +24,7 @@ async fn prepared_images_survive_a_restart_and_debris_does_not() {
     let lost_image = cache.prepare(lost.clone()).await.unwrap();
     let directory = cache.stop().await;
     let data = directory.path().join("data");
-    // A pack that was cut, files of no entry, work in progress, an entry that is not JSON.
+    // A truncated pack, orphaned files, staged files, and an entry that is not JSON.
     let pack = data.join(format!("images/{}.pack", id(&lost_image)));
     std::fs::File::options().write(true).open(pack).unwrap().set_len(1000).unwrap();
     for debris in ["images/x.pack", "staging/x.pack", "downloads/x.part", "catalogue/x.json"] {
@@ -59,7 +59,7 @@ async fn entry_of_an_unknown_version_is_left_alone() {
     assert_eq!(std::fs::read_to_string(&entry).unwrap(), newer);
 }
 
-/// The image as a restarted cache, which listens elsewhere, names it.
+/// The image with the restarted cache's new URL.
 fn image_at(cache: &Cache, mut image: bessemer_proto::v1::Image) -> bessemer_proto::v1::Image {
     image.urls = vec![cache.url(id(&image))];
     image
@@ -80,19 +80,18 @@ impl Process {
         Self::start_with(directory, "").await
     }
 
-    /// Files that it has open.
+    /// The number of open file descriptors.
     pub(crate) fn open_files(&self) -> usize {
         list(Path::new(&format!("/proc/{}/fd", self.0.id()))).len()
     }
 
-    /// Memory that it holds now.
     pub(crate) fn rss_bytes(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.id())).unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
         line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() << 10
     }
 
-    /// Starts one, with more configuration.
+    /// Starts a cache with additional configuration.
     pub(crate) async fn start_with(
         directory: &Path,
         more: &str,
@@ -111,7 +110,7 @@ impl Process {
             .spawn()
             .unwrap();
         let mut process = Self(child);
-        // It listens before it has looked at what it holds, and answers afterwards.
+        // The cache listens before it has loaded its catalogue, so wait for a response.
         let client = wait_for("the cache's answer", || async {
             let mut client = connect(port).await.ok()?;
             client.list_images(v1::ListImagesRequest {}).await.ok()?;
@@ -129,7 +128,7 @@ impl Process {
     }
 }
 
-/// Waits until so many bytes of a download are stored. Answers the file that has them.
+/// Waits until `bytes` of a download are stored, and returns the file.
 async fn stored_part(downloads: &Path, bytes: usize) -> PathBuf {
     wait_for("the download's part", || async {
         let part = list(downloads).into_iter().find(|name| name.ends_with(".part"))?;
@@ -140,10 +139,9 @@ async fn stored_part(downloads: &Path, bytes: usize) -> PathBuf {
     .await
 }
 
-/// Killed in the middle of a download that stalls, or when all was there and not converted yet: the next process asks for
-/// the rest only.
+/// After a kill during or just after the download, the next process requests only the remainder.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_download_is_resumed_after_kill_9() {
+async fn resumes_download_after_kill_9() {
     let disk = disk(52);
     let source = qcow2(&disk, &[]);
     let half = source.len() / 2;
@@ -174,13 +172,13 @@ async fn a_download_is_resumed_after_kill_9() {
     }
 }
 
-/// The stored half is of another content, or is not what came: it is not used.
+/// A stale or corrupt partial download is not used.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_download_of_changed_content_begins_anew() {
+async fn restarts_download_of_changed_content() {
     let (before, after) = (qcow2(&disk(53), &[]), qcow2(&disk(54), &[]));
     let half = before.len() / 2;
     let end = half as u64 - 4096;
-    // Damaged at its beginning, it is no qcow2 any more.
+    // With a corrupt first byte it is not recognised as qcow2.
     for (etag, damaged_at) in [("\"2\"", None), ("\"1\"", Some(end)), ("\"1\"", Some(0))] {
         let (cache, origin) = (Cache::start().await, Origin::start().await);
         let content = Bytes::copy_from_slice(if damaged_at.is_some() { &after } else { &before });
@@ -210,9 +208,10 @@ async fn a_download_of_changed_content_begins_anew() {
     }
 }
 
-/// The server announces more than it has. What came is kept if it can be resumed; the space for the rest is not.
+/// The server announces more than it has. The received data is kept if it can be resumed; the space
+/// for the rest is not.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cut_download_keeps_no_more_than_came() {
+async fn interrupted_download_frees_reserved_space() {
     let (cache, origin) = (Cache::start().await, Origin::start().await);
     let source = qcow2(&disk(55), &[]);
     for (name, etag, kept) in [("lost", None, 0), ("resumable", Some("\"1\""), 2)] {

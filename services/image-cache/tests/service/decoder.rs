@@ -1,4 +1,4 @@
-//! The processes that decode: what they may do, and what is left of an image that ends one.
+//! The decoder's sandbox, and cleanup after a decoder dies.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,12 +11,12 @@ use crate::client::{Cache, error_info, id, prepare, spec, wait_for};
 use crate::images::{disk, qcow2, sha256};
 use crate::origin::{Origin, Served};
 
-/// A cache that decodes an image of which half does not come.
+/// A cache that decodes an image whose download stalls halfway.
 struct Halted {
     cache: Cache,
     source: Vec<u8>,
     url: String,
-    /// Of the decoder, in `/proc`.
+    /// The decoder's directory in `/proc`.
     decoder: PathBuf,
     preparing: tokio::task::JoinHandle<Result<v1::Image, Status>>,
 }
@@ -67,7 +67,7 @@ fn kill(signal: &str, process: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_decoder_is_confined_and_is_gone_with_its_cache() {
+async fn decoder_is_sandboxed_and_exits_with_cache() {
     let origin = Origin::start().await;
     let Halted { cache, decoder, preparing, .. } = Halted::start(&origin, &disk(60)).await;
     let limits = std::fs::read_to_string(decoder.join("limits")).unwrap();
@@ -81,7 +81,7 @@ async fn a_decoder_is_confined_and_is_gone_with_its_cache() {
         let line = limits.lines().find(|line| line.starts_with(limit)).unwrap();
         assert!(!line.contains("unlimited"), "{line}");
     }
-    // Between the two it hears why it ends.
+    // The soft limit must be lower, so that SIGXCPU arrives before SIGKILL.
     let cpu = limits.lines().find_map(|line| line.strip_prefix("Max cpu time")).unwrap();
     let seconds: Vec<u64> = cpu.split_whitespace().filter_map(|it| it.parse().ok()).collect();
     assert!(seconds[0] < seconds[1], "{cpu}");
@@ -92,9 +92,9 @@ async fn a_decoder_is_confined_and_is_gone_with_its_cache() {
     wait_for("the decoder's end", || async { (!decoder.exists()).then_some(()) }).await;
 }
 
-/// However it dies, its own preparation fails with what can be said of it, nothing is left, and the cache goes on.
+/// For any signal, only that preparation fails, reports the cause and leaves no files.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_that_ends_its_decoder_fails_alone() {
+async fn decoder_crash_fails_only_its_preparation() {
     let origin = Origin::start().await;
     for (signal, code, message) in [
         ("ILL", Code::FailedPrecondition, "signal: 4"),
@@ -107,7 +107,7 @@ async fn an_image_that_ends_its_decoder_fails_alone() {
         let halted = Halted::start(&origin, &disk).await;
         let Halted { cache, source, url, decoder, preparing } = halted;
         kill(signal, &decoder);
-        // Its digest could explain it, so the source is read to its end, which here does not come.
+        // The cache reads on to check the digest, and this download is stalled.
         wait_for("the decoder's end", || async { (!decoder.exists()).then_some(()) }).await;
         origin.put("disk", Served { content: source.clone().into(), ..Served::default() });
         origin.break_connections();
@@ -126,9 +126,10 @@ async fn an_image_that_ends_its_decoder_fails_alone() {
     }
 }
 
-/// A source that is announced as larger than the disk is refused before it is downloaded, and takes nothing.
+/// A source that is announced as larger than the disk is refused before it is downloaded, and uses
+/// no space.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_for_which_there_is_no_space_fails_at_once() {
+async fn fails_early_without_space_for_source() {
     let (cache, origin) = (
         Cache::start_in(tempfile::tempdir().unwrap(), |config| {
             config.max_image_bytes = 1 << 44;

@@ -1,4 +1,4 @@
-//! Damage to what is stored: never served, and mended from the source or told why not.
+//! Corrupt stored data is never served. It is repaired from the source, or the failure is reported.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -23,7 +23,7 @@ pub(crate) fn damage(cache: &Cache, id: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_pack_is_healed_from_its_source() {
+async fn repairs_pack_from_source() {
     let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(40));
     let (plain, packed) = (qcow2(&disk, &["-c"]), xz(&qcow2(&disk, &[])));
     for (source, content) in [
@@ -48,7 +48,7 @@ async fn a_damaged_pack_is_healed_from_its_source() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn verifying_finds_damage_that_nobody_has_read_and_has_it_mended() {
+async fn verify_finds_and_repairs_unread_damage() {
     let cache = Cache::start().await;
     let prepared = cache.prepare(spec(&cache.local("disk", &disk(44)), "")).await.unwrap();
     let verify = || async {
@@ -68,9 +68,9 @@ async fn verifying_finds_damage_that_nobody_has_read_and_has_it_mended() {
     wait_for("healing", || async { (verify().await.damaged_chunk_count == 0).then_some(()) }).await;
 }
 
-/// Damage in the middle: what was verified before it is sent, nothing of it or behind it.
+/// The response ends with the last verified frame before the damage.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_response_ends_before_the_damage() {
+async fn response_ends_before_damage() {
     use futures::StreamExt as _;
 
     let (cache, disk) = (Cache::start().await, disk(41));
@@ -95,21 +95,21 @@ async fn a_response_ends_before_the_damage() {
     assert!(received == whole[..received.len()]);
 }
 
-/// Its source is like one on a file system that does not answer: whoever asks again may have more luck.
+/// Simulates a transient error, as from an unresponsive file system.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_is_kept_while_its_source_is_out_of_reach() {
+async fn keeps_image_while_source_is_unreachable() {
     let (cache, disk) = (Cache::start().await, disk(45));
     let image = cache.prepare(spec(&cache.local("disk", &disk), "")).await.unwrap();
     let source = cache.directory.path().join("files/disk");
     std::fs::remove_file(&source).unwrap();
-    // A socket can be opened by nobody.
+    // Opening a socket fails even for root.
     let _socket = std::os::unix::net::UnixListener::bind(&source).unwrap();
     damage(&cache, id(&image));
     for _ in 0..50 {
         let (status, body) = cache.get(id(&image), "pack", "").await;
         assert_eq!(status.as_u16(), 503, "{}", String::from_utf8_lossy(&body));
     }
-    // At one stroke: a source that is found gone, or half written, is given up.
+    // Restore atomically: a missing or partial source would be a permanent error.
     cache.local("back", &disk);
     std::fs::rename(source.with_file_name("back"), &source).unwrap();
     wait_for("healing", || async {
@@ -119,7 +119,7 @@ async fn an_image_is_kept_while_its_source_is_out_of_reach() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_that_cannot_be_healed_is_given_up_with_the_reason_and_made_anew() {
+async fn drops_unrepairable_image_with_reason_and_prepares_it_again() {
     let origin = Origin::start().await;
     let cache = Cache::start_in(tempfile::tempdir().unwrap(), |config| {
         config.max_image_bytes = 1 << 44;
@@ -127,7 +127,7 @@ async fn an_image_that_cannot_be_healed_is_given_up_with_the_reason_and_made_ane
     .await;
     let (first, second, third) = (disk(42), disk(43), disk(46));
     let changed = Served { content: Bytes::copy_from_slice(&first), ..Served::default() };
-    // There is no space for so much.
+    // This exceeds the free space.
     let grown = Served { announced_bytes: Some(1 << 43), ..changed.clone() };
     for (name, content, later, reason) in [
         ("gone", &first, None, "IMAGE_SOURCE_REFUSED"),
@@ -158,9 +158,9 @@ async fn an_image_that_cannot_be_healed_is_given_up_with_the_reason_and_made_ane
     }
 }
 
-/// Who reads it would give up if it were told that the image is gone for good.
+/// A permanent error would make readers give up.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_that_only_has_to_be_made_anew_is_not_found_until_it_is() {
+async fn reports_not_found_until_image_is_prepared_again() {
     let (cache, before, after) = (Cache::start().await, disk(47), disk(48));
     let request = spec(&cache.local("disk", &before), "");
     let image = cache.prepare(request.clone()).await.unwrap();
@@ -169,7 +169,7 @@ async fn an_image_that_only_has_to_be_made_anew_is_not_found_until_it_is() {
     let again = cache.prepare(request.clone()).await.unwrap();
     assert_eq!(id(&again), id(&image));
 
-    // Its chunks are not what they were, as if another version of zstd had made them.
+    // The re-encoded chunks differ, as with another version of zstd.
     cache.local("disk", &after);
     damage(&cache, id(&image));
     wait_for("dropping", || async {

@@ -28,7 +28,7 @@ async fn names(cache: &Cache) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_that_is_not_in_use_makes_room() {
+async fn evicts_unused_image_for_new_one() {
     let cache = small(0).await;
     prepare(&cache, "first", 10).await.unwrap();
     prepare(&cache, "second", 11).await.unwrap();
@@ -37,7 +37,7 @@ async fn an_image_that_is_not_in_use_makes_room() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn beside_an_image_in_use_another_is_refused_and_the_same_is_not() {
+async fn full_cache_rejects_new_image_but_accepts_same_one() {
     let cache = small(3600).await;
     prepare(&cache, "first", 10).await.unwrap();
     let error = prepare(&cache, "second", 11).await.unwrap_err();
@@ -50,7 +50,7 @@ async fn beside_an_image_in_use_another_is_refused_and_the_same_is_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_that_nobody_uses_goes_by_itself_unless_it_is_pinned() {
+async fn expires_unused_image_unless_pinned() {
     let mut cache = Cache::start().await;
     prepare(&cache, "pinned", 10).await.unwrap();
     let pin = v1::PinImageRequest { image: "pinned".to_owned(), pinned: true };
@@ -68,9 +68,9 @@ async fn an_image_that_nobody_uses_goes_by_itself_unless_it_is_pinned() {
     assert_eq!(cache.stored("images").len(), 2);
 }
 
-/// A pinned image is kept though there is no room, also by a cache that was started again.
+/// A pin protects an image in a full cache, and survives a restart.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pinned_image_is_kept_and_one_in_use_is_evicted_by_force_only() {
+async fn evict_respects_pins_and_needs_force_when_in_use() {
     let for_two = |config: &mut bessemer_image_cache::Config| {
         config.cache_limit_bytes = 4 << 20;
         config.keep_used_seconds = 0;

@@ -14,27 +14,27 @@ use http::{HeaderMap, StatusCode, header};
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 
-/// One file of the origin and what it does to those who get it.
+/// A file of the origin and its injected faults.
 #[derive(Clone, Default)]
 pub(crate) struct Served {
     pub(crate) content: Bytes,
     pub(crate) etag: Option<&'static str>,
-    /// Connections break after so many bytes, each time.
+    /// Connections break after this many bytes, each time.
     pub(crate) cut_after: Option<usize>,
-    /// Connections stall for ever after so many bytes.
+    /// Connections stall for ever after this many bytes.
     pub(crate) stall_after: Option<usize>,
-    /// The length that is told, if it is not true. Connections break where the content ends.
+    /// A false length to announce. Connections break where the content ends.
     pub(crate) announced_bytes: Option<u64>,
     /// No `Content-Length`, no ranges.
     pub(crate) chunked: bool,
     /// Answers a range with 400, as Glance does on Ceph. Only the first response is cut.
     pub(crate) refuses_ranges: bool,
-    /// The only `Authorization` that is let in.
+    /// The required `Authorization` header.
     pub(crate) authorization: Option<&'static str>,
-    /// Answers only by URLs that are signed with this key, as S3 wants it.
+    /// Requires URLs presigned with this S3 key.
     pub(crate) signed_with: Option<&'static str>,
     pub(crate) content_encoding: Option<&'static str>,
-    /// Sends who asks somewhere else.
+    /// Redirects to this URL.
     pub(crate) location: Option<String>,
 }
 
@@ -43,7 +43,7 @@ struct Files {
     served: Mutex<HashMap<String, Served>>,
     /// `path range` of every request.
     requests: Mutex<Vec<String>>,
-    /// Ends what stalls.
+    /// Breaks stalled connections.
     breaking: Notify,
 }
 
@@ -67,17 +67,16 @@ impl Origin {
         Self { files, url }
     }
 
-    /// Where it listens.
     pub(crate) fn url(&self) -> &str {
         &self.url
     }
 
-    /// The same as `host:port`.
+    /// The address as `host:port`.
     pub(crate) fn host(&self) -> &str {
         self.url.trim_start_matches("http://")
     }
 
-    /// Serves a file and answers its URL.
+    /// Serves a file and returns its URL.
     pub(crate) fn put(&self, name: &str, served: Served) -> String {
         self.files.served.lock().unwrap().insert(name.to_owned(), served);
         format!("{}/{name}", self.url)
@@ -97,7 +96,7 @@ impl Origin {
         self.files.served.lock().unwrap().remove(name);
     }
 
-    /// The ranges asked of a file so far, empty for all of it.
+    /// The requested ranges of a file. An empty string stands for the whole file.
     pub(crate) fn requests(&self, name: &str) -> Vec<String> {
         let all = self.files.requests.lock().unwrap();
         let prefix = format!("{name} ");

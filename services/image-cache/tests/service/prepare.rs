@@ -63,8 +63,8 @@ async fn every_format_from_http_and_from_files_becomes_the_same_image() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_prepared_ahead_is_packed_smaller() {
-    // Programs are what images are full of.
+async fn prefetch_compresses_better() {
+    // An executable is typical image content.
     let mut disk = std::fs::read(std::env::current_exe().unwrap()).unwrap();
     disk.truncate(8 << 20);
     let cache = Cache::start().await;
@@ -78,9 +78,9 @@ async fn what_is_prepared_ahead_is_packed_smaller() {
     assert!(ahead * 100 < in_haste * 97, "{ahead} bytes, and {in_haste} in haste");
 }
 
-/// The source of what is prepared ahead does not come to its end, and a deployment does not wait for it.
+/// Stalled prefetches must not block a deployment.
 #[tokio::test(flavor = "multi_thread")]
-async fn preparations_ahead_leave_room_for_one_that_is_waited_for() {
+async fn prefetches_leave_slot_for_deployment() {
     let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(16));
     let content = Bytes::copy_from_slice(&disk);
     let stalled = Served { content, stall_after: Some(1 << 20), ..Served::default() };
@@ -102,7 +102,7 @@ async fn preparations_ahead_leave_room_for_one_that_is_waited_for() {
     }
 }
 
-/// Has a cache prepare an image ahead whose source does not come to its end, and then another one, which waits for that.
+/// Starts a prefetch that stalls, and queues `image` behind it.
 async fn prefetch_behind_another(
     cache: &Cache,
     origin: &Origin,
@@ -125,17 +125,17 @@ async fn prefetch_behind_another(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_that_waits_to_be_prepared_ahead_is_prepared_at_once_for_a_deployment() {
+async fn deployment_promotes_queued_prefetch() {
     let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(18));
     let image = spec(&cache.local("disk", &disk), "");
     let _ahead = prefetch_behind_another(&cache, &origin, &image).await;
     cache.prepare(image).await.unwrap();
 }
 
-/// Its mark is at its end, so it has to be declared; undeclared, it is a raw disk with one more
-/// sector.
+/// Its signature is at its end, so it has to be declared; undeclared, it is a raw disk with one
+/// more sector.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fixed_vhd_is_read_as_declared() {
+async fn reads_fixed_vhd_as_declared() {
     let (cache, disk) = (Cache::start().await, disk(12));
     let source = converted(&disk, "vpc", &["-o", "subformat=fixed,force_size=on"]);
     let url = cache.local("fixed", &source);
@@ -148,7 +148,7 @@ async fn a_fixed_vhd_is_read_as_declared() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_raw_digest_follows_ironics_rule() {
+async fn raw_digest_follows_ironics_rule() {
     let (cache, disk) = (Cache::start().await, disk(2));
     let image = qcow2(&disk, &[]);
     let (raw_url, qcow2_url) = (cache.local("raw", &disk), cache.local("qcow2", &image));
@@ -176,7 +176,7 @@ async fn the_raw_digest_follows_ironics_rule() {
 
 /// Each connection breaks after 400 kB; ranges continue where the last one ended.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_download_that_is_cut_is_resumed_where_it_ended() {
+async fn resumes_interrupted_download() {
     const CUT_AFTER_BYTES: usize = 400_000;
     let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(3));
     let sources = [
@@ -201,7 +201,7 @@ async fn a_download_that_is_cut_is_resumed_where_it_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_of_unknown_length_is_prepared() {
+async fn prepares_source_of_unknown_length() {
     let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(4));
     for (name, source) in [("raw", disk.clone()), ("qcow2", qcow2(&disk, &["-c"]))] {
         let content = Bytes::copy_from_slice(&source);
@@ -212,7 +212,7 @@ async fn a_source_of_unknown_length_is_prepared() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn callers_of_the_same_image_share_one_download_even_when_the_first_goes_away() {
+async fn shares_download_even_after_first_caller_leaves() {
     let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(5));
     let content = Bytes::copy_from_slice(&disk);
     let stalled = Served { content, stall_after: Some(2_000_000), ..Served::default() };
@@ -236,14 +236,14 @@ async fn callers_of_the_same_image_share_one_download_even_when_the_first_goes_a
         images.iter().all(|image| id(image.as_ref().unwrap()) == id(images[0].as_ref().unwrap()))
     );
     assert_eq!(origin.requests("other").len(), 1);
-    // And who comes later is answered at once, without the origin.
+    // A later request is served without the origin.
     origin.remove("other");
     cache.prepare(spec(&url, &sha256(&disk))).await.unwrap();
     assert_eq!(origin.requests("other").len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_checksum_may_be_the_url_of_a_checksum_file() {
+async fn accepts_checksum_file_url() {
     let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(6));
     let url = origin.put_bytes("my disk.img", &disk).replace(' ', "%20");
     let gnu = format!("{}  other.img\n{} *my disk.img\n", "0".repeat(64), sha256(&disk));
@@ -254,7 +254,7 @@ async fn a_checksum_may_be_the_url_of_a_checksum_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_local_file_that_changed_is_prepared_again() {
+async fn prepares_changed_local_file_again() {
     let cache = Cache::start().await;
     let (before, after) = (disk(7), disk(8));
     let url = cache.local("disk", &before);
@@ -265,9 +265,9 @@ async fn a_local_file_that_changed_is_prepared_again() {
     assert_serves(&cache, &second, &after[..after.len() - 512]).await;
 }
 
-/// As one that is still being copied to its place.
+/// Simulates a file that is still being copied.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_local_file_that_is_written_to_meanwhile_is_not_prepared() {
+async fn rejects_local_file_modified_during_preparation() {
     let cache = Cache::start().await;
     let request = spec(&cache.local("disk", &disk(15)), "");
     let path = cache.directory.path().join("files/disk");
@@ -285,9 +285,9 @@ async fn a_local_file_that_is_written_to_meanwhile_is_not_prepared() {
     cache.prepare(request).await.unwrap();
 }
 
-/// As by whoever gives its name to the next version: the file that is read stays what it is.
+/// Linking and unlinking, as in an atomic replacement, does not change the open file's content.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_local_file_that_only_gets_and_loses_names_meanwhile_is_prepared() {
+async fn accepts_local_file_relinked_during_preparation() {
     let (cache, disk) = (Cache::start().await, disk(49));
     let request = spec(&cache.local("disk", &disk), &sha256(&disk));
     let files = cache.directory.path().join("files");
@@ -305,9 +305,9 @@ async fn a_local_file_that_only_gets_and_loses_names_meanwhile_is_prepared() {
     assert_serves(&cache, &prepared.unwrap(), &disk).await;
 }
 
-/// The image would be kept as that of the file which was there when it was asked for.
+/// Otherwise the new content would be cached under the old file's key.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_local_file_that_is_replaced_before_its_turn_is_not_prepared() {
+async fn rejects_local_file_replaced_while_queued() {
     let (cache, origin, replacement) = (Cache::start().await, Origin::start().await, disk(20));
     let image = spec(&cache.local("disk", &disk(19)), "");
     let mut updates = prefetch_behind_another(&cache, &origin, &image).await;
@@ -333,7 +333,7 @@ async fn a_local_file_that_is_replaced_before_its_turn_is_not_prepared() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn images_are_found_by_id_beginning_of_id_and_name() {
+async fn finds_image_by_id_prefix_or_name() {
     let mut cache = Cache::start().await;
     let url = cache.local("disk.img", &disk(9));
     let image = cache.prepare(spec(&url, "")).await.unwrap();
@@ -350,9 +350,9 @@ async fn images_are_found_by_id_beginning_of_id_and_name() {
     assert_eq!(list.images, [image]);
 }
 
-/// A deployment prepares the image that it was asked for by name, and gives no name.
+/// A deployment's request has no name, and must not rename the image.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_keeps_the_name_that_somebody_chose() {
+async fn keeps_explicit_image_name() {
     let mut cache = Cache::start().await;
     let image = spec(&cache.local("disk.img", &disk(9)), "");
     cache.prepare(image.clone()).await.unwrap();
@@ -366,9 +366,9 @@ async fn an_image_keeps_the_name_that_somebody_chose() {
     assert_eq!(cache.prepare(image).await.unwrap().name, "debian");
 }
 
-/// Sources behind basic authentication. Another server that the first one points to is not told.
+/// Basic authentication credentials are not forwarded on a redirect.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_is_told_its_own_credentials_only() {
+async fn sends_credentials_only_to_their_server() {
     let (origin, other, disk) = (Origin::start().await, Origin::start().await, disk(14));
     let directory = tempfile::tempdir().unwrap();
     let password_file = directory.path().join("password");
@@ -417,7 +417,7 @@ fn published(disk: &[u8], command: &str) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn images_are_taken_as_their_publishers_pack_them() {
+async fn prepares_compressed_and_archived_sources() {
     let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(71));
     for (command, number) in [
         "pzstd -q disk.raw -o out",
@@ -442,7 +442,7 @@ async fn images_are_taken_as_their_publishers_pack_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_archive_must_hold_exactly_one_disk() {
+async fn requires_exactly_one_disk_in_archive() {
     let (cache, disk) = (Cache::start().await, disk(72));
     for (command, reason) in [
         ("tar cf out disk.vmdk disk.raw", "more than one"),
@@ -459,7 +459,7 @@ async fn an_archive_must_hold_exactly_one_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_checksum_may_be_that_of_an_encoded_file_or_of_its_content() {
+async fn accepts_checksum_of_encoded_or_decoded_content() {
     let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(73));
     let content = Bytes::from(gzip(&disk));
     let url = origin.put(

@@ -8,7 +8,7 @@ use crate::client::{Cache, error_info, id, spec};
 use crate::images::{converted, disk, gzip, qcow2, qemu_img, sha256, text, xz};
 use crate::origin::{Origin, Served};
 
-/// Prepares in vain.
+/// Asserts that preparing `spec` fails with this error.
 async fn assert_refused(cache: &Cache, spec: v1::ImageSpec, code: Code, reason: &str, field: &str) {
     let what = format!("{spec:?}");
     let error = cache.prepare(spec).await.unwrap_err();
@@ -22,7 +22,7 @@ async fn assert_refused(cache: &Cache, spec: v1::ImageSpec, code: Code, reason: 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_and_missing_checksums() {
+async fn rejects_wrong_and_missing_checksums() {
     let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(20));
     let image = qcow2(&disk, &[]);
     let wrong = sha256(b"something else");
@@ -43,9 +43,9 @@ async fn wrong_and_missing_checksums() {
     assert_refused(&cache, request, Code::InvalidArgument, reason, "image.os_hash_value").await;
 }
 
-/// What is cached answers only those who expect it.
+/// A cached image is returned only for a matching checksum.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_checksum_is_no_hit() {
+async fn wrong_checksum_misses_cache() {
     let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(21));
     let url = origin.put_bytes("disk", &disk);
     let image = cache.prepare(spec(&url, &sha256(&disk))).await.unwrap();
@@ -55,7 +55,7 @@ async fn a_wrong_checksum_is_no_hit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn formats_that_are_not_what_was_declared_or_cannot_be_prepared() {
+async fn rejects_mismatched_and_unsupported_formats() {
     let (cache, disk) = (Cache::start().await, disk(22));
     let (raw, image) = (cache.local("raw", &disk), cache.local("qcow2", &qcow2(&disk, &[])));
     for (source, declared) in [(&raw, "qcow2"), (&image, "raw")] {
@@ -76,9 +76,9 @@ async fn formats_that_are_not_what_was_declared_or_cannot_be_prepared() {
     }
 }
 
-/// Compressed sources that are no source: damaged with the checksum of the damage, and endless.
+/// A corrupt stream with a matching checksum, and a decompression bomb.
 #[tokio::test(flavor = "multi_thread")]
-async fn compressed_sources_that_do_not_unpack() {
+async fn rejects_corrupt_and_oversized_compressed_sources() {
     let origin = Origin::start().await;
     let cache = Cache::start_in(tempfile::tempdir().unwrap(), |config| {
         config.max_image_bytes = 32 << 20;
@@ -103,7 +103,7 @@ async fn compressed_sources_that_do_not_unpack() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn qcow2_images_that_depend_on_other_files() {
+async fn rejects_qcow2_with_external_dependencies() {
     let cache = Cache::start().await;
     let files = cache.directory.path().join("files");
     let (base, data, image) = (files.join("base"), files.join("data"), files.join("image"));
@@ -121,26 +121,26 @@ async fn qcow2_images_that_depend_on_other_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn truncated_sources() {
+async fn rejects_truncated_sources() {
     let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(24));
     let whole = qcow2(&disk, &[]);
     let cut = &whole[..whole.len() - 200_000];
     let reason = "IMAGE_TRUNCATED";
-    // The checksum is that of the truncated file: only the decoder can tell.
+    // The checksum is that of the truncated file: only the decoder can detect it.
     for source in [origin.put_bytes("cut", cut), cache.local("cut", cut)] {
         let request = spec(&source, &sha256(cut));
         assert_refused(&cache, request, Code::FailedPrecondition, reason, "image.source").await;
     }
-    // The checksum is that of the whole file: it explains more than where the decoder stopped.
+    // With the whole file's checksum, the mismatch is reported instead of the decoder's error.
     for source in [origin.put_bytes("cut", cut), cache.local("cut", cut)] {
         let (request, reason) = (spec(&source, &sha256(&whole)), "IMAGE_CHECKSUM_MISMATCH");
         assert_refused(&cache, request, Code::FailedPrecondition, reason, "image.checksum").await;
     }
 }
 
-/// A server that knows no ranges and never gets beyond one byte is asked again a few times only.
+/// Retries are bounded for a server without ranges that always fails at the same offset.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_download_that_is_always_cut_at_the_same_byte() {
+async fn bounds_retries_without_progress() {
     let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(28));
     let content = Bytes::copy_from_slice(&disk);
     let cut_after = Some(400_000);
@@ -151,7 +151,7 @@ async fn a_download_that_is_always_cut_at_the_same_byte() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sources_that_are_too_large_gone_or_out_of_bounds() {
+async fn rejects_oversized_missing_and_forbidden_sources() {
     let origin = Origin::start().await;
     let cache = Cache::start_in(tempfile::tempdir().unwrap(), |config| {
         config.max_image_bytes = 1 << 20;
@@ -183,7 +183,7 @@ async fn sources_that_are_too_large_gone_or_out_of_bounds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn md5_is_refused_when_it_is_switched_off() {
+async fn rejects_md5_when_disabled() {
     let cache =
         Cache::start_in(tempfile::tempdir().unwrap(), |config| config.allow_md5 = false).await;
     let (origin, md5) = (Origin::start().await, "a".repeat(32));

@@ -74,7 +74,7 @@ impl Registry {
         format!("http://{}/v2/{path}", self.host)
     }
 
-    /// Stores a blob and answers its digest.
+    /// Stores a blob and returns its digest.
     async fn put_blob(&self, repository: &str, content: &[u8]) -> String {
         let begun = self.client.post(self.url(&format!("{repository}/blobs/uploads/")));
         let begun = begun.send().await.unwrap();
@@ -86,7 +86,7 @@ impl Registry {
         digest
     }
 
-    /// Stores a manifest with these layers and answers its digest.
+    /// Stores a manifest with these layers and returns its digest.
     async fn put_image(&self, repository: &str, tag: &str, layers: &[&[u8]]) -> String {
         let empty = self.put_blob(repository, b"{}").await;
         let mut descriptors = Vec::new();
@@ -142,7 +142,7 @@ async fn cache_of(host: &str) -> Cache {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_in_a_registry_needs_no_checksum_and_its_tag_is_looked_up_each_time() {
+async fn resolves_tag_each_time_and_needs_no_checksum() {
     let registry = Registry::start();
     let cache = cache_of(&registry.host).await;
     let (first, second) = (qcow2(&disk(50), &[]), qcow2(&disk(51), &[]));
@@ -155,7 +155,7 @@ async fn an_image_in_a_registry_needs_no_checksum_and_its_tag_is_looked_up_each_
     assert_eq!(resolved.raw_hash_value, sha256(&disk(50)));
     let (_, pack) = cache.get(id(&image), "pack", "").await;
     assert!(zstd::decode_all(pack.as_slice()).unwrap() == disk(50));
-    // Saying what it must be is allowed, and checked.
+    // An explicit checksum is allowed and verified.
     cache.prepare(spec(&source, &sha256(&first))).await.unwrap();
     let error = cache.prepare(spec(&source, &sha256(b"other"))).await.unwrap_err();
     assert_eq!(error_info(&error).0, "IMAGE_CHECKSUM_MISMATCH");
@@ -166,13 +166,13 @@ async fn an_image_in_a_registry_needs_no_checksum_and_its_tag_is_looked_up_each_
     let by_digest = format!("oci://{}/os/debian@{pinned}", registry.host);
     let same = cache.prepare(spec(&by_digest, "")).await.unwrap();
     assert_eq!(id(&same), id(&image));
-    // What a deployment asks for that names the first image.
+    // The spec that a deployment of the first image would send.
     assert_eq!(image.spec.as_ref().unwrap().source, format!("{source}@{pinned}"));
     assert_eq!(cache.prepare(image.spec.clone().unwrap()).await.unwrap(), image);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_is_followed_to_the_image_for_the_architecture() {
+async fn selects_architecture_from_index() {
     let registry = Registry::start();
     let cache = cache_of(&registry.host).await;
     let amd64 = registry.put_image("os/a", "amd64", &[&disk(52)]).await;
@@ -204,13 +204,13 @@ async fn an_index_is_followed_to_the_image_for_the_architecture() {
     }
 }
 
-/// Lets nobody pass to the registry behind it without a token that holds, and gives one to who knows the password.
+/// A proxy that requires a valid token for the registry, and issues tokens for the right password.
 #[derive(Clone)]
 struct Guard {
     registry: String,
     own_host: String,
     client: reqwest::Client,
-    /// The numbers of the tokens that hold.
+    /// The numbers of the valid tokens.
     tokens: Arc<std::sync::Mutex<Range<u64>>>,
 }
 
@@ -281,7 +281,7 @@ async fn token(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_that_asks_for_a_token_is_shown_one() {
+async fn authenticates_with_bearer_token() {
     let registry = Registry::start();
     registry.put_image("os/b", "1", &[&disk(54)]).await;
     let guard = Guard::start(&registry).await;
@@ -310,7 +310,7 @@ async fn a_registry_that_asks_for_a_token_is_shown_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_that_took_a_pull_secret_is_for_those_who_have_one() {
+async fn requires_pull_secret_for_cached_private_image() {
     // "user:secret" and "user:other".
     let (right, wrong) = ("dXNlcjpzZWNyZXQ=", "dXNlcjpvdGhlcg==");
     let registry = Registry::start();
@@ -337,7 +337,7 @@ async fn an_image_that_took_a_pull_secret_is_for_those_who_have_one() {
         assert!(!std::fs::read_to_string(entry).unwrap().contains(right));
     }
 
-    // Damaged, it is not said to be lost: the next request makes it again.
+    // A damaged image is not reported as permanently lost: the next request prepares it again.
     damage(&a, id(&image));
     wait_for("the end of the damaged image", async || {
         (a.get(id(&image), "pack", "").await.0 != StatusCode::SERVICE_UNAVAILABLE).then_some(())
@@ -348,9 +348,10 @@ async fn an_image_that_took_a_pull_secret_is_for_those_who_have_one() {
     assert!(a.get(id(&image), "raw", "").await.1 == disk(55));
 }
 
-/// A server that names the token server of a registry which knows the cache. Nothing of that is for its eyes.
+/// A server names another registry's token server as its realm, and must not get that registry's
+/// token.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_of_one_registry_is_not_shown_to_another() {
+async fn never_sends_token_to_other_registry() {
     let known = Origin::start().await;
     let content = r#"{"token": "of the known one"}"#.into();
     // "user:secret".
@@ -387,7 +388,7 @@ async fn a_token_of_one_registry_is_not_shown_to_another() {
 
 /// As public registries do, it requires a User-Agent, limits the rate, and answers 400 to an expired token.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_is_renewed_before_it_expires_and_retry_after_is_honoured() {
+async fn renews_token_early_and_honours_retry_after() {
     use std::time::{Duration, Instant};
 
     let registry = Registry::start();

@@ -1,4 +1,4 @@
-//! Several caches of one site: an image is fetched from its source once, and does not go with one of them.
+//! Replication: an image is fetched from its source once, and survives the loss of a cache.
 
 use std::net::SocketAddr;
 use std::os::unix::fs::FileExt as _;
@@ -16,7 +16,7 @@ async fn pair() -> (Cache, Cache) {
     pair_with(|_| {}).await
 }
 
-/// Two with the same change to their configurations.
+/// Like `pair`, with `change` applied to both configurations.
 pub(crate) async fn pair_with(change: impl Fn(&mut Config)) -> (Cache, Cache) {
     let free = || std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let (a, b) = (free(), free());
@@ -42,7 +42,7 @@ pub(crate) async fn held(cache: &Cache, id: &str) -> v1::Image {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_one_prepares_the_other_copies_and_both_say_where_it_is() {
+async fn replicates_image_and_lists_both_urls() {
     let (a, b) = pair().await;
     let raw = disk(70);
     let source = qcow2(&raw, &[]);
@@ -61,7 +61,7 @@ async fn what_one_prepares_the_other_copies_and_both_say_where_it_is() {
     assert_eq!(b.get(id(&image), "pack", "").await.1, a.get(id(&image), "pack", "").await.1);
     let both = [a.url(id(&image)), b.url(id(&image))];
     assert_eq!(copy.urls, [both[1].clone(), both[0].clone()]);
-    // The first one hears of the copy when it is complete.
+    // The first cache lists the copy once it is complete.
     wait_for("both addresses", async || {
         (a.prepare(wanted.clone()).await.unwrap().urls == both).then_some(())
     })
@@ -89,7 +89,7 @@ async fn damage_at_one_cache_does_not_reach_the_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_is_away_costs_no_image() {
+async fn prepares_image_despite_unreachable_peer() {
     let away = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let cache = Cache::start_in(tempfile::tempdir().unwrap(), |config| {
         config.peers = vec![format!("http://{away}")];
@@ -103,7 +103,7 @@ async fn a_peer_that_is_away_costs_no_image() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn caches_that_ask_for_signed_urls_read_from_each_other() {
+async fn replicates_with_signed_urls() {
     let keys = tempfile::tempdir().unwrap();
     let key = key_file(keys.path(), b'a');
     let (a, b) = pair_with(|config| config.url_key_files = vec![key.clone()]).await;

@@ -1,4 +1,4 @@
-//! Images in a store that speaks like S3.
+//! Images in an S3-compatible store.
 
 use bessemer_image_cache::S3Config;
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use crate::images::{disk, qcow2, sha256};
 use crate::origin::{Origin, Served};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_object_is_fetched_by_signed_urls_and_resumed() {
+async fn fetches_and_resumes_with_signed_urls() {
     let (origin, disk) = (Origin::start().await, disk(80));
     let source = qcow2(&disk, &[]);
     let content = Bytes::copy_from_slice(&source);
@@ -56,7 +56,7 @@ async fn an_object_is_fetched_by_signed_urls_and_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_store_an_object_is_refused_and_the_way_out_is_named() {
+async fn rejects_s3_source_without_configuration() {
     let cache = Cache::start().await;
     let error = cache.prepare(spec("s3://bucket/disk", &sha256(b"x"))).await.unwrap_err();
     let (reason, metadata) = error_info(&error);

@@ -1,4 +1,4 @@
-//! What agents and other clients get over HTTP.
+//! The HTTP endpoints.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -11,7 +11,7 @@ use crate::client::{Cache, id, spec};
 use crate::images::disk;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_range_of_a_pack_and_of_its_other_views_is_those_bytes() {
+async fn serves_any_range_of_every_view() {
     let (cache, disk) = (Cache::start().await, disk(30));
     let image = cache.prepare(spec(&cache.local("disk", &disk), "")).await.unwrap();
     let id = id(&image);
@@ -44,9 +44,9 @@ async fn any_range_of_a_pack_and_of_its_other_views_is_those_bytes() {
     }
 }
 
-/// What an agent does: manifest by id, chunks that are not zero by range, every one verified.
+/// Acts like an agent: fetches the manifest, then fetches and verifies each non-zero chunk.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_rebuilds_the_disk_from_manifest_and_chunks() {
+async fn rebuilds_disk_from_manifest_and_chunks() {
     let (cache, disk) = (Cache::start().await, disk(31));
     let image = cache.prepare(spec(&cache.local("disk", &disk), "")).await.unwrap();
     let (_, encoded) = cache.get(id(&image), "manifest", "").await;
@@ -67,7 +67,7 @@ async fn an_agent_rebuilds_the_disk_from_manifest_and_chunks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn responses_name_the_content_they_are_of() {
+async fn responses_identify_their_content() {
     let (cache, disk) = (Cache::start().await, disk(32));
     let image = cache.prepare(spec(&cache.local("disk", &disk), "")).await.unwrap();
     let url = format!("{}/pack", image.urls[0]);
@@ -83,7 +83,7 @@ async fn responses_name_the_content_they_are_of() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_exist_is_not_found() {
+async fn returns_not_found_for_unknown_resources() {
     let cache = Cache::start().await;
     for id in ["0".repeat(64), "not-an-id".to_owned()] {
         for path in ["manifest", "pack", "raw"] {
@@ -94,16 +94,16 @@ async fn what_does_not_exist_is_not_found() {
     }
 }
 
-/// Writes the secret that `byte` stands for.
+/// Writes a key file filled with `byte`.
 pub(crate) fn key_file(directory: &Path, byte: u8) -> PathBuf {
     let path = directory.join(format!("key-{byte}"));
     std::fs::write(&path, format!("{}\n", char::from(byte).to_string().repeat(40))).unwrap();
     path
 }
 
-/// With keys, an image is had by a URL that was signed with one of them, for that image, until it expires.
+/// With keys configured, a read needs an unexpired URL signed for that image.
 #[tokio::test(flavor = "multi_thread")]
-async fn images_are_read_by_signed_urls_only_where_that_is_asked_for() {
+async fn requires_signed_urls_when_keys_are_set() {
     let directory = tempfile::tempdir().unwrap();
     let key_files = [b'a', b'b'].map(|byte| key_file(directory.path(), byte));
     let cache = Cache::start_in(directory, |config| {
@@ -124,7 +124,7 @@ async fn images_are_read_by_signed_urls_only_where_that_is_asked_for() {
         let response = cache.http.get(format!("{url}/{path}")).send().await.unwrap();
         (response.status().as_u16(), response.bytes().await.unwrap().to_vec())
     };
-    // Both, for keys are exchanged one process after the other.
+    // Both keys must work, because processes rotate keys one at a time.
     for byte in [b'a', b'b'] {
         let url = signed(&image.urls[0], byte, now + hour);
         for (path, length) in
@@ -157,7 +157,7 @@ async fn images_are_read_by_signed_urls_only_where_that_is_asked_for() {
 }
 
 #[tokio::test]
-async fn a_key_that_is_too_short_is_named_before_anything_is_served() {
+async fn rejects_short_key_at_startup() {
     bessemer_runtime::install_tls_provider();
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("short");

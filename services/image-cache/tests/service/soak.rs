@@ -1,7 +1,7 @@
 //! A small cache under everything at once: preparations, reads, evictions, damage and `kill -9`.
 //!
-//! `BESSEMER_SOAK_ROUNDS` says how many rounds; unset, it is as many as every run of the tests can
-//! afford.
+//! `BESSEMER_SOAK_ROUNDS` sets the number of rounds. The default is small enough for every test
+//! run.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -22,7 +22,7 @@ const ROUNDS_DEFAULT: u32 = 150;
 const LIMIT_BYTES: u64 = 6 << 20;
 /// Files that the process may have open beside those of the connections to it.
 const FILES_MAX: usize = 100;
-/// Memory of an idle cache that has worked.
+/// The memory limit of a cache that is idle after the load.
 const RSS_MAX_BYTES: u64 = 256 << 20;
 
 /// A source, and the disk that is in it.
@@ -32,7 +32,7 @@ struct Source {
     disk: Vec<u8>,
 }
 
-/// Numbers that look random and always are the same.
+/// A deterministic pseudo-random generator.
 struct Dice(u64);
 
 impl Dice {
@@ -80,7 +80,7 @@ fn damage(data: &Path, id: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_happens_the_limit_holds_and_nothing_wrong_is_served() {
+async fn keeps_limit_and_serves_correct_data_under_faults() {
     bessemer_runtime::install_tls_provider();
     let rounds = std::env::var("BESSEMER_SOAK_ROUNDS")
         .map_or(ROUNDS_DEFAULT, |rounds| rounds.parse().expect("BESSEMER_SOAK_ROUNDS is a number"));
@@ -140,7 +140,7 @@ async fn whatever_happens_the_limit_holds_and_nothing_wrong_is_served() {
                 let request = spec(&source.url, &source.checksum);
                 let preparing = client.clone();
                 let preparing = tokio::spawn(async move { prepare(&preparing, request).await });
-                // At any point of it, or after it.
+                // Kill at a random point during or after the preparation.
                 tokio::time::sleep(Duration::from_millis(dice.below(60) as u64)).await;
                 drop(process);
                 assert!(stored_bytes(&data) <= LIMIT_BYTES);
@@ -156,7 +156,7 @@ async fn whatever_happens_the_limit_holds_and_nothing_wrong_is_served() {
     }
     println!("{prepared} prepared, {read} read, {gone} gone when read, {killed} times killed");
     assert!(prepared > 0 && read > 0 && killed > 0);
-    // Nothing of it is left behind but downloads that can be resumed.
+    // Only resumable downloads may remain.
     wait_for("rest", || async { list(&data.join("staging")).is_empty().then_some(()) }).await;
     let answer = client.list_images(v1::ListImagesRequest {}).await.unwrap().into_inner();
     let ids: std::collections::BTreeSet<_> = answer.images.iter().map(id).collect();
