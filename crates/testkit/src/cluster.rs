@@ -16,8 +16,8 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use crate::launch::{
-    DASHBOARD_LISTEN, ImageCache, METRICS_LISTEN, Place, REST_LISTEN, Security, host_and_port,
-    members_toml, start_caches, start_conductor, start_member, start_members,
+    DASHBOARD_LISTEN, ImageCache, ListenAddress, METRICS_LISTEN, REST_LISTEN, Security,
+    host_and_port, members_toml, start_caches, start_conductor, start_member, start_members,
 };
 use crate::nats::NatsServer;
 use crate::network::Network;
@@ -28,7 +28,7 @@ use crate::wait::wait_for;
 /// How long a cluster may take until it can be used; on two busy cores elections and opening files take seconds.
 const READY_LIMIT: Duration = Duration::from_secs(180);
 
-/// What a cluster is made of.
+/// The composition of a cluster.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// Members of the API.
@@ -37,25 +37,26 @@ pub struct Options {
     pub conductors: usize,
     /// Image caches.
     pub caches: usize,
-    /// Whether agents reach the image caches through their proxies, which can be slow or do damage, and cost processor time.
+    /// Whether agents reach the image caches through their proxies, which can throttle or corrupt
+    /// traffic, but cost processor time.
     pub proxied: bool,
     /// Whether events are published to a NATS server.
     pub nats: bool,
     /// Deployments that a conductor runs at once.
     pub deploys_at_once: usize,
-    /// Where all of it runs.
+    /// The network in which the cluster runs.
     pub network: Network,
     /// Host by which agents reach conductors and image caches, if they do not run on this computer.
     pub agents_reach: Option<String>,
-    /// More of the configuration of the first members: keys, then tables of its own.
+    /// Extra TOML for the initial members: keys, then tables.
     pub member_config: String,
-    /// More of the conductors' configuration: tables of its own.
+    /// Extra TOML tables for the conductors.
     pub conductor_config: String,
-    /// More of the conductors' environment, which the agents of `fake` machines have too.
+    /// Extra environment for the conductors, inherited by the agents of `fake` machines.
     pub conductor_environment: Vec<(String, String)>,
-    /// More of the image caches' configuration.
+    /// Extra TOML for the image caches.
     pub cache_config: String,
-    /// Whether all of it speaks TLS, with certificates of an authority of its own.
+    /// Whether to use TLS, with a CA created for this cluster.
     pub tls: bool,
     /// Whether secrets are sealed before they enter the log; needs TLS.
     pub sealed: bool,
@@ -90,20 +91,20 @@ pub struct Cluster {
     pub members: Vec<Process>,
     /// Conductors, `c0` and on.
     pub conductors: Vec<Process>,
-    /// The image caches, which know each other.
+    /// The image caches, configured as peers.
     pub caches: Vec<ImageCache>,
     /// The NATS server, if there is one.
     pub nats: Option<NatsServer>,
     /// A client of all members; with TLS, an admin's.
     pub client: Client,
-    /// The authority of its certificates, if it has one.
+    /// The cluster's CA, with TLS.
     pub pki: Option<Pki>,
     network: Network,
     security: Security,
     transport: Transport,
     api_urls: Vec<String>,
     cache_urls: Vec<String>,
-    // Last, so that it goes after the processes.
+    // Last, so that it is dropped after the processes.
     directory: TempDir,
 }
 
@@ -111,7 +112,8 @@ impl Cluster {
     /// Starts a cluster and waits until it can be used.
     ///
     /// # Errors
-    /// When a program is missing, or the cluster does not get ready in time; says what its parts said last.
+    /// When a program is missing, or the cluster does not get ready in time. The error includes the
+    /// tail of each log.
     pub async fn start(options: &Options) -> anyhow::Result<Self> {
         // Another part of the test may have installed it.
         rustls::crypto::ring::default_provider().install_default().ok();
@@ -123,7 +125,7 @@ impl Cluster {
         let nats = options.nats.then(start_nats).transpose()?;
         let (caches, cache_urls) = start_caches(home, options, &security).await?;
         let places: Vec<_> = (0..options.members)
-            .map(|_| Place::new(options.network))
+            .map(|_| ListenAddress::new(options.network))
             .collect::<anyhow::Result<_>>()?;
         let api_urls: Vec<_> = places.iter().map(|place| security.url(place)).collect();
         let members = start_members(home, options, places, &cache_urls, &security)?;
@@ -152,12 +154,13 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts a member that is new and has an empty directory; it is to be added. Its id follows the last one's.
+    /// Starts a new member with an empty directory, without adding it to the cluster. Its id
+    /// follows the last one's.
     ///
     /// # Errors
     /// When the program cannot be run.
     pub fn start_new_member(&mut self) -> anyhow::Result<u64> {
-        let place = Place::new(self.network)?;
+        let place = ListenAddress::new(self.network)?;
         self.api_urls.push(self.security.url(&place));
         let id = self.api_urls.len() as u64;
         let known = members_toml(&self.api_urls);
@@ -214,7 +217,7 @@ impl Cluster {
         Ok(command)
     }
 
-    /// Waits until there is a leader and so many conductors are online.
+    /// Waits until there is a leader and the given number of conductors are online.
     ///
     /// # Errors
     /// When that takes too long.
@@ -233,7 +236,7 @@ impl Cluster {
         .map_err(|error| self.with_logs(&error))
     }
 
-    /// What every part said last.
+    /// The tail of every process's log.
     #[must_use]
     pub fn last_words(&self) -> String {
         let processes = self.members.iter().chain(&self.conductors);
@@ -294,7 +297,7 @@ impl Cluster {
         &self.api_urls
     }
 
-    /// Place in `members` of the leader.
+    /// The leader's index in `members`.
     ///
     /// # Errors
     /// When there is none for too long.
@@ -319,7 +322,7 @@ impl Cluster {
         Ok(node)
     }
 
-    /// Makes a machine available that was enrolled.
+    /// Makes an enrolled machine available.
     ///
     /// # Errors
     /// When the cluster refuses, or the node does not become available.
@@ -388,7 +391,7 @@ impl Cluster {
         self.until_state_within(Duration::from_secs(300), name, state).await
     }
 
-    /// The same for what takes longer.
+    /// Like [`Self::until_state`], with a custom timeout.
     ///
     /// # Errors
     /// When it takes longer than `limit`.
@@ -453,7 +456,7 @@ impl Cluster {
     }
 }
 
-/// With TLS, an authority, a file of tokens that nobody has yet, keys for secrets if wanted, and the transport of an admin.
+/// With TLS, creates a CA, an empty token file, optional sealing keys, and an admin's transport.
 fn secure(home: &Path, options: &Options) -> anyhow::Result<(Security, Transport)> {
     if !options.tls {
         let open = Security { pki: None, token_file: None, secret_keys_file: None };
@@ -516,7 +519,7 @@ fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
-/// Place of a member among all that were started.
+/// A member's index among all that were started.
 fn place(id: u64) -> usize {
     usize::try_from(id).expect("members are few") - 1
 }

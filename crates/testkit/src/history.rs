@@ -1,4 +1,4 @@
-//! What JetStream holds, against what the ledger holds.
+//! Compares JetStream's events with the ledger's.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,20 +10,21 @@ use bessemer_proto::v1::{Event, GetStatusRequest};
 use crate::cluster::Cluster;
 use crate::wait::wait_for;
 
-/// JetStream holds every event of the ledger exactly once, byte for byte, and each subject's in order. Returns them.
+/// Checks that JetStream holds every event of the ledger exactly once, byte for byte, and each
+/// subject's in order. Returns them.
 ///
 /// # Errors
-/// What is not so, or the server that does not answer.
+/// When a check fails or the server is unreachable.
 pub async fn assert_stream_complete(cluster: &Cluster) -> anyhow::Result<Vec<Event>> {
     let server = cluster.nats.as_ref().context("a cluster with NATS")?;
-    // It may have been started again a moment ago.
+    // The server may have just restarted.
     let stream = wait_for("stream", Duration::from_secs(30), async || {
         let nats = server.connect().await.map_err(|error| error.to_string())?;
         let stream = jetstream::new(nats).get_stream("BESSEMER_EVENTS").await;
         stream.map_err(|error| error.to_string())
     })
     .await?;
-    // An event may follow what was history a moment ago; one that is there twice stays.
+    // Retry, because new events may still arrive. A duplicate would persist and fail.
     let (events, state) = wait_for("complete stream", Duration::from_secs(180), async || {
         let events = settled_history(cluster).await.map_err(|error| error.to_string())?;
         let state = stream.get_info().await.map_err(|error| error.to_string())?.state;
@@ -55,10 +56,10 @@ pub async fn assert_stream_complete(cluster: &Cluster) -> anyhow::Result<Vec<Eve
     Ok(events)
 }
 
-/// The whole history once nothing is added to it any more: gapless, and every subject counted.
+/// Waits for the history to settle, checks it for gaps overall and per subject, and returns it.
 ///
 /// # Errors
-/// What is not so, or the cluster that does not come to rest.
+/// When a check fails or the history keeps growing.
 pub async fn settled_history(cluster: &Cluster) -> anyhow::Result<Vec<Event>> {
     let events = wait_for("history at rest", Duration::from_secs(30), async || {
         let events = cluster.events("").await.map_err(|error| error.to_string())?;

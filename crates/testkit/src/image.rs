@@ -1,4 +1,4 @@
-//! Disk images with real partitions and files, made with the tools that everybody uses.
+//! Disk images with real partitions and files, made with standard tools.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -58,7 +58,7 @@ impl PartitionedImage {
         Ok(Self { raw, qcow2, raw_bytes: size_mib << 20 })
     }
 
-    /// SHA-256 of what `qemu-img` makes of the qcow2: what every disk must hold.
+    /// The expected SHA-256 of a deployed disk, from converting the qcow2 with `qemu-img`.
     ///
     /// # Errors
     /// When `qemu-img` fails.
@@ -91,7 +91,8 @@ pub fn with_partition_table(mut content: Vec<u8>) -> Vec<u8> {
     content
 }
 
-/// An image of a root file system of 64 MiB, with a loader where systems have it: `root.ext4` in `directory`.
+/// An image of a root file system of 64 MiB, with a loader in `/boot/efi`: `root.ext4` in
+/// `directory`.
 ///
 /// # Errors
 /// When a tool is missing or fails.
@@ -154,7 +155,7 @@ pub fn digest_of_file(path: &Path) -> anyhow::Result<String> {
     digest_of_prefix(path, u64::MAX)
 }
 
-/// Takes everything off the disk of a machine that is off: what it holds of an image is not sent again.
+/// Zeroes a powered-off machine's disk, so that the next deployment downloads the whole image.
 ///
 /// # Errors
 /// When it cannot be written.

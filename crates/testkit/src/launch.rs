@@ -10,13 +10,13 @@ use crate::pki::Pki;
 use crate::process::{Process, binary, free_port};
 use crate::proxy::Proxy;
 
-/// How the configuration of each process begins.
+/// The first key of every configuration.
 pub(crate) const METRICS_LISTEN: &str = "metrics_listen = ";
 
-/// How the line in a member's configuration begins that says where it serves Ironic's REST API.
+/// The key of a member's Ironic REST address.
 pub(crate) const REST_LISTEN: &str = "rest_listen = ";
 
-/// The same for the dashboard.
+/// The key of a member's dashboard address.
 pub(crate) const DASHBOARD_LISTEN: &str = "dashboard_listen = ";
 
 pub(crate) fn members_toml(api_urls: &[String]) -> String {
@@ -37,7 +37,7 @@ pub(crate) fn host_and_port(url: &str) -> &str {
 pub(crate) fn start_members(
     home: &Path,
     options: &Options,
-    places: Vec<Place>,
+    places: Vec<ListenAddress>,
     cache_urls: &[String],
     security: &Security,
 ) -> anyhow::Result<Vec<Process>> {
@@ -47,7 +47,7 @@ pub(crate) fn start_members(
     (1..).zip(places).map(start).collect()
 }
 
-/// How the processes of a cluster speak.
+/// A cluster's TLS, token and sealing settings.
 #[derive(Debug, Clone)]
 pub(crate) struct Security {
     pub(crate) pki: Option<Pki>,
@@ -60,18 +60,18 @@ impl Security {
         if self.pki.is_some() { "https" } else { "http" }
     }
 
-    pub(crate) fn url(&self, place: &Place) -> String {
+    pub(crate) fn url(&self, place: &ListenAddress) -> String {
         format!("{}://{}", self.scheme(), place.address())
     }
 
-    /// The keys that seal secrets, as members and conductors are told of them.
+    /// The configuration line for the sealing keys of members and conductors.
     fn keys(&self) -> String {
         let line = |path: &PathBuf| format!("secret_keys_file = {path:?}\n");
         self.secret_keys_file.as_ref().map(line).unwrap_or_default()
     }
 
-    /// The `[tls]` table of a service, which comes last in its configuration. Hosts of a test's own network are not
-    /// loopback, and reached by nobody else.
+    /// The `[tls]` table of a service, which comes last in its configuration. Without TLS it sets
+    /// `insecure`: a test network is isolated, but is not loopback.
     fn table(&self, role: &str, name: &str) -> anyhow::Result<String> {
         match &self.pki {
             Some(pki) => pki.table(role, name),
@@ -80,14 +80,14 @@ impl Security {
     }
 }
 
-/// Where a service is to listen.
+/// A service's host and port.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct ListenAddress {
     host: Host,
     port: u16,
 }
 
-impl Place {
+impl ListenAddress {
     pub(crate) fn new(network: Network) -> anyhow::Result<Self> {
         Ok(Self { host: network.host()?, port: free_port() })
     }
@@ -100,7 +100,7 @@ impl Place {
 pub(crate) fn start_member(
     home: &Path,
     id: u64,
-    place: Place,
+    place: ListenAddress,
     cache_urls: &[String],
     known: &str,
     security: &Security,
@@ -131,20 +131,20 @@ pub(crate) fn start_member(
 /// An image cache, behind a proxy.
 #[derive(Debug)]
 pub struct ImageCache {
-    /// The process.
     pub process: Process,
-    /// Between agents and it.
+    /// The proxy between the agents and the cache.
     pub proxy: Proxy,
 }
 
-/// Starts caches that know each other. Answers their gRPC addresses too.
+/// Starts peered caches. Also returns their gRPC addresses.
 pub(crate) async fn start_caches(
     home: &Path,
     options: &Options,
     security: &Security,
 ) -> anyhow::Result<(Vec<ImageCache>, Vec<String>)> {
-    let places: Vec<_> =
-        (0..options.caches).map(|_| Place::new(options.network)).collect::<anyhow::Result<_>>()?;
+    let places: Vec<_> = (0..options.caches)
+        .map(|_| ListenAddress::new(options.network))
+        .collect::<anyhow::Result<_>>()?;
     let urls: Vec<_> = places.iter().map(|place| security.url(place)).collect();
     let mut caches = Vec::new();
     for (number, place) in places.into_iter().enumerate() {
@@ -188,7 +188,7 @@ pub(crate) fn start_conductor(
     nats: Option<&NatsServer>,
     security: &Security,
 ) -> anyhow::Result<Process> {
-    let place = Place::new(options.network)?;
+    let place = ListenAddress::new(options.network)?;
     let mut config = format!(
         "id = \"c{number}\"\n\
          api_urls = {api_urls:?}\n\
@@ -241,7 +241,7 @@ pub(crate) fn start_conductor(
     Process::start_on(place.host, &name, Path::new("/usr/bin/env"), &arguments, home)
 }
 
-/// The host by which agents reach what is at `address`.
+/// The host name that agents use for `address`.
 fn agents_reach(options: &Options, address: Ipv4Addr) -> String {
     options.agents_reach.clone().unwrap_or_else(|| address.to_string())
 }
@@ -257,7 +257,7 @@ fn start_service(
     Process::start_on(host, name, &binary(program), &arguments, home)
 }
 
-/// Writes a configuration. Answers the arguments that name it.
+/// Writes a configuration. Returns the arguments that name it.
 fn configured(host: &Host, home: &Path, name: &str, config: &str) -> anyhow::Result<[String; 2]> {
     let path = home.join(format!("{name}.toml"));
     let metrics = SocketAddr::from((host.address(), free_port()));

@@ -1,7 +1,7 @@
-//! Real clusters for tests: real binaries on loopback, killed and cut off on purpose.
+//! Test clusters of real binaries, with fault injection.
 //!
-//! Nothing here pretends. What a test breaks is a process, a connection or a file, and what it waits for is a condition
-//! with a deadline that says what was last seen.
+//! Tests break real processes, connections and files. Every wait has a deadline and reports the
+//! last observed state.
 
 mod cluster;
 mod history;

@@ -27,7 +27,7 @@ impl NatsServer {
         Self::start_on(Host::loopback(), directory, None)
     }
 
-    /// With certificates, of clients too, if there is an authority.
+    /// Uses mutual TLS if `pki` is given.
     pub(crate) fn start_on(
         host: Host,
         directory: &Path,
@@ -41,7 +41,7 @@ impl NatsServer {
             .chain([store.display().to_string()])
             .collect::<Vec<_>>();
         if let Some(pki) = pki {
-            // What listens has the role of a service; NATS asks for none.
+            // A server certificate needs a service role. NATS ignores which one.
             let config = pki.issue("image-cache", "nats", &["--host", "127.0.0.1"])?;
             let files = [config.certificate_file, config.key_file, config.ca_file];
             let options = ["--tlscert", "--tlskey", "--tlscacert"];
@@ -80,7 +80,7 @@ impl NatsServer {
         Ok(options.connect(self.url()).await?)
     }
 
-    /// Ends it, empties its store and starts it again: everything it held is gone.
+    /// Restarts the server with an empty store.
     ///
     /// # Errors
     /// When the store cannot be removed or the server not be started.

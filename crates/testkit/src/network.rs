@@ -1,8 +1,9 @@
 //! Where the processes of a cluster run: all on loopback, or each on a host of its own that can be cut off, and whose clock
 //! can be set.
 //!
-//! A host is a network namespace on a bridge. The bridge is in a namespace of the test's own, so nothing of this is seen
-//! by the computer's network: [`enter_own_network`] comes first. Its wall clock is libfaketime's.
+//! A host is a network namespace on a bridge. The bridge is in a namespace of the test's own, so
+//! the computer's network is unaffected. Call [`enter_own_network`] first. Wall clocks are set with
+//! libfaketime.
 
 use std::ffi::OsStr;
 use std::net::Ipv4Addr;
@@ -14,7 +15,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
 
-/// Tells a program that was started again that it is in a network of its own.
+/// Set in a process that was re-executed in its own network namespace.
 const MARK: &str = "BESSEMER_OWN_NETWORK";
 
 /// The bridge that all hosts are on; machines of a test's own may be, too.
@@ -23,10 +24,10 @@ pub const BRIDGE: &str = "hub";
 /// The test's own address on the bridge; hosts have those after it.
 const OWN: Ipv4Addr = Ipv4Addr::new(10, 231, 0, 1);
 
-/// What gives programs another wall clock, of Debian's package libfaketime. The loader fills in the variable.
+/// Debian's libfaketime. The dynamic loader expands `$LIB`.
 const CLOCK_LIBRARY: &str = "/usr/$LIB/faketime/libfaketimeMT.so.1";
 
-/// How long a program may go on with the time of day from before its clock was set.
+/// How long libfaketime may cache the clock offset.
 const CLOCK_CACHE_SECONDS: &str = "1";
 
 /// Makes the bridge, and the sets of hosts that are cut off. A frame from a mute port, or to a deaf one, is lost.
@@ -59,7 +60,7 @@ pub enum Network {
     Loopback,
     /// Each process on a host of its own. Needs [`enter_own_network`].
     Hosts,
-    /// The same, with clocks that can be set; reading them takes longer.
+    /// Like `Hosts`, with adjustable clocks, which are slower to read.
     HostsWithClocks,
 }
 
@@ -72,7 +73,7 @@ impl Network {
         }
     }
 
-    /// A place for one more process.
+    /// Allocates a host for a process.
     pub(crate) fn host(self) -> anyhow::Result<Host> {
         match self {
             Self::Loopback => Ok(Host::loopback()),
@@ -88,7 +89,7 @@ pub struct Host {
     address: Ipv4Addr,
     /// The namespace; none on loopback. Its port on the bridge has the same name.
     name: Option<String>,
-    /// How far its clock is ahead, as libfaketime reads it; none when it has this computer's.
+    /// libfaketime's offset file. `None` for the real clock.
     clock: Option<PathBuf>,
 }
 
@@ -97,9 +98,9 @@ pub struct Host {
 pub enum Cut {
     /// Nothing gets in or out.
     Whole,
-    /// What it sends is lost.
+    /// Outgoing packets are dropped.
     Mute,
-    /// What is sent to it is lost.
+    /// Incoming packets are dropped.
     Deaf,
 }
 
@@ -142,7 +143,6 @@ impl Host {
         Self { clock: None, ..self }
     }
 
-    /// Its address.
     #[must_use]
     pub fn address(&self) -> Ipv4Addr {
         self.address
@@ -154,7 +154,7 @@ impl Host {
         let mut command = match &self.name {
             None => Command::new(program),
             Some(name) => {
-                // It becomes the program, with the same process id.
+                // `ip` execs the program, so the process id stays the same.
                 let mut command = Command::new("ip");
                 command.args([OsStr::new("netns"), OsStr::new("exec"), name.as_ref()]).arg(program);
                 command
@@ -165,13 +165,13 @@ impl Host {
                 .env("LD_PRELOAD", CLOCK_LIBRARY)
                 .env("FAKETIME_TIMESTAMP_FILE", clock)
                 .env("FAKETIME_CACHE_DURATION", CLOCK_CACHE_SECONDS)
-                // Time passes as before.
+                // Leave the monotonic clock unchanged.
                 .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         }
         command
     }
 
-    /// Sets its wall clock so many seconds ahead of this computer's, or behind.
+    /// Sets its wall clock `seconds` ahead of this computer's, or behind.
     ///
     /// # Errors
     /// When it has no clock of its own, or libfaketime is not installed.
@@ -189,7 +189,7 @@ impl Host {
         Ok(())
     }
 
-    /// Cuts it off, without a word to anybody: connections stay open and carry nothing.
+    /// Silently drops the host's packets: connections stay open and carry nothing.
     ///
     /// # Errors
     /// When it is on loopback.
@@ -205,7 +205,7 @@ impl Host {
         self.change("delete", cut)
     }
 
-    /// Lets that much be sent to it in a second, late by as much as 400 ms; 0 lifts the limit.
+    /// Limits the host's inbound rate, with up to 400 ms of queueing; 0 lifts the limit.
     ///
     /// # Errors
     /// When it is on loopback.
@@ -219,7 +219,7 @@ impl Host {
         ))
     }
 
-    /// Lets it send that much in a second.
+    /// Limits the host's outbound rate.
     ///
     /// # Errors
     /// When it is on loopback.
@@ -268,7 +268,7 @@ impl Host {
     }
 }
 
-/// Puts this program into a network of its own, by starting it again there. Comes back only in that network.
+/// Re-executes this program in a new network namespace. Succeeds only in that process.
 ///
 /// # Errors
 /// When that is not allowed: it takes root, and the commands `unshare`, `ip`, `nft` and `tc`.

@@ -1,4 +1,4 @@
-//! Certificates of a cluster, made by the very command that operators make them with.
+//! Test certificates, issued with `bessemer pki`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -15,7 +15,7 @@ pub struct Pki {
 }
 
 impl Pki {
-    /// Makes one.
+    /// Creates a CA.
     ///
     /// # Errors
     /// When the command fails.
@@ -45,7 +45,7 @@ impl Pki {
         })
     }
 
-    /// The same, ready to ask with.
+    /// Issues a certificate and returns a client transport that uses it.
     ///
     /// # Errors
     /// When the command fails.

@@ -43,7 +43,7 @@ const PORTS: std::ops::Range<u32> = 10_000..27_900;
 pub fn free_port() -> u16 {
     static GIVEN: AtomicU32 = AtomicU32::new(0);
     let count = PORTS.end - PORTS.start;
-    // Processes that run side by side begin at different places.
+    // Concurrent test processes start at different ports.
     let first = std::process::id().wrapping_mul(997) % count;
     loop {
         let given = GIVEN.fetch_add(1, Ordering::Relaxed);
@@ -61,7 +61,7 @@ pub fn free_port() -> u16 {
     }
 }
 
-/// How long a process may take to end once it was asked to: longer than any service gives what is under way.
+/// The timeout after SIGTERM. Longer than any service's grace period.
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 
 /// A process with its log. Killed when dropped.
@@ -109,7 +109,7 @@ impl Process {
         Ok(process)
     }
 
-    /// Starts it again, as it was started first. One that runs is killed before.
+    /// Kills the process if it is running, and starts it with the same arguments.
     ///
     /// # Errors
     /// When the program cannot be run.
@@ -133,7 +133,6 @@ impl Process {
         Ok(())
     }
 
-    /// Where it runs.
     #[must_use]
     pub fn host(&self) -> &Host {
         &self.host
@@ -142,7 +141,7 @@ impl Process {
     /// Ends it with SIGKILL, at once.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // A process that ended by itself cannot be killed, and is waited for all the same.
+            // The process may have exited already, but must still be reaped.
             child.kill().ok();
             child.wait().ok();
         }
@@ -179,7 +178,7 @@ impl Process {
         Ok(())
     }
 
-    /// Stops it where it stands (SIGSTOP), as a machine that hangs.
+    /// Sends SIGSTOP to simulate a hang.
     ///
     /// # Errors
     /// When it does not run.
@@ -187,7 +186,7 @@ impl Process {
         self.signal(Signal::STOP)
     }
 
-    /// Lets it go on (SIGCONT).
+    /// Sends SIGCONT.
     ///
     /// # Errors
     /// When it does not run.
@@ -207,7 +206,7 @@ impl Process {
         self.child.as_ref().map(Child::id)
     }
 
-    /// Most memory that it ever had at once.
+    /// The peak resident set size.
     ///
     /// # Errors
     /// When it does not run.
@@ -216,7 +215,7 @@ impl Process {
         peak_rss_bytes(child.id())
     }
 
-    /// Waits until it has ended by itself, and says how.
+    /// Waits until the process exits, and returns its status.
     ///
     /// # Errors
     /// When it goes on for longer than `limit`.
@@ -244,13 +243,13 @@ impl Process {
         }
     }
 
-    /// All that it wrote.
+    /// The whole log.
     #[must_use]
     pub fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// What it wrote last, for the message of a test that failed.
+    /// The tail of the log, for failure messages.
     #[must_use]
     pub fn last_words(&self) -> String {
         let log = self.log();
@@ -260,7 +259,7 @@ impl Process {
     }
 }
 
-/// Most memory that a process ever had at once.
+/// The peak resident set size of a process.
 ///
 /// # Errors
 /// When it does not run.
@@ -271,7 +270,7 @@ pub fn peak_rss_bytes(pid: u32) -> anyhow::Result<u64> {
     kibibytes.map(|kibibytes| kibibytes << 10).context("no VmHWM in /proc")
 }
 
-/// An agent, which is nobody's child any more.
+/// A detached agent process.
 #[derive(Debug, Clone, Copy)]
 pub struct Agent {
     pid: Pid,
@@ -284,7 +283,7 @@ impl Agent {
         found.next().map(|(pid, _)| Self { pid })
     }
 
-    /// Ends it with SIGKILL, as a machine that loses its mind.
+    /// Sends SIGKILL to simulate a crash.
     ///
     /// # Errors
     /// When it is gone already.
@@ -306,7 +305,7 @@ pub(crate) fn kill_all_under(directory: &Path) {
     let below = directory.to_string_lossy();
     for (pid, words) in processes() {
         if words.iter().any(|word| word.starts_with(&*below)) {
-            // One that ended meanwhile is as good as killed.
+            // The process may have exited already.
             kill_process(pid, Signal::KILL).ok();
         }
     }

@@ -1,4 +1,4 @@
-//! A TCP proxy that is slow, cuts connections or damages what passes.
+//! A TCP proxy that throttles, cuts or corrupts connections.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use tokio::time::{Instant, timeout_at};
 /// Bytes moved at once; small enough that a rate is kept smoothly.
 const PIECE_BYTES: usize = 16 * 1024;
 
-/// What the kernel keeps of a server's answer, in bytes, give or take a factor of two.
+/// The receive buffer towards the server. The kernel may double it.
 const RECEIVE_BUFFER_BYTES: u32 = 128 * 1024;
 
-/// Forwards connections to a server. What comes back passes the faults that are set.
+/// Forwards connections to a server and injects faults into its responses.
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
@@ -39,7 +39,7 @@ impl Proxy {
     /// Listens on a free port of one of the test's own addresses and forwards to `server`.
     ///
     /// # Errors
-    /// When no port can be had.
+    /// When no port is available.
     pub async fn start(own: Ipv4Addr, server: SocketAddr) -> anyhow::Result<Self> {
         let listener = TcpListener::bind((own, 0)).await?;
         let address = listener.local_addr()?;
@@ -48,18 +48,17 @@ impl Proxy {
         Ok(Self { address, faults, accepting })
     }
 
-    /// Where it listens.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Lets each connection have that many bytes a second; 0 lifts the limit, also for what is held back just now.
+    /// Limits each connection's rate. 0 lifts the limit and releases delayed data.
     pub fn limit_bytes_per_second(&self, rate: u64) {
         self.faults.bytes_per_second.send_replace(rate);
     }
 
-    /// Flips one bit in the byte that passes after so many others.
+    /// Flips one bit after `bytes` more bytes have passed.
     pub fn damage_byte_after(&self, bytes: u64) {
         self.faults.damage_after.store(bytes.max(1), Ordering::Relaxed);
     }
@@ -98,8 +97,8 @@ async fn accept(listener: TcpListener, server: SocketAddr, faults: Arc<Faults>) 
     }
 }
 
-/// Connects with a small buffer: what gathers in it has left the server, and a proxy that holds it back would otherwise hold
-/// megabytes, more than some tests move.
+/// Connects with a small receive buffer. The default would absorb megabytes from the server despite
+/// throttling, more than some tests transfer.
 async fn connect(server: SocketAddr) -> std::io::Result<TcpStream> {
     let socket = if server.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
@@ -123,7 +122,7 @@ async fn carry(client: TcpStream, server: TcpStream, faults: &Faults) {
             faults.pass(&mut piece[..count]);
             if let Some(next) = faults.due_after(due, count) {
                 due = next;
-                // Either ending lets it pass.
+                // Send when the piece is due or the limit is lifted.
                 let _ = timeout_at(due, rate.wait_for(|rate| *rate == 0)).await;
             }
             to_client.write_all(&piece[..count]).await?;

@@ -1,4 +1,4 @@
-//! Programs in Python that tests have as peers, from PyPI.
+//! Installs Python test dependencies from PyPI.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::process::Command;
 /// Python with one package, such as `sushy-tools==2.2.0`, in a virtual environment below `directory` that is made once.
 ///
 /// # Panics
-/// When it cannot be made; says what is missing.
+/// When it cannot be made; the message names the missing dependency.
 #[must_use]
 pub fn python(directory: &Path, package: &str) -> PathBuf {
     let environment = directory.join(package);
@@ -29,10 +29,10 @@ pub fn python(directory: &Path, package: &str) -> PathBuf {
     python
 }
 
-/// Runs a command; a test whose peer cannot be had fails with what installs it.
+/// Runs a command and returns its output.
 ///
 /// # Panics
-/// When it fails.
+/// When it fails. The message includes `remedy`.
 pub fn run(command: &mut Command, remedy: &str) -> String {
     match command.output() {
         Ok(output) if output.status.success() => {

@@ -9,10 +9,10 @@ use tokio::time::{Instant, sleep};
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// Looks again and again until `look` finds what it looks for.
+/// Polls `look` until it succeeds.
 ///
 /// # Errors
-/// After `limit`, naming `what` and what the last look saw.
+/// After `limit`, with `what` and the last error of `look`.
 pub async fn wait_for<T>(
     what: &str,
     limit: Duration,

@@ -1,11 +1,11 @@
-//! What goes wrong with BMCs: when it is told to, or by chance.
+//! Scripted and random BMC faults.
 
 use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::json;
 
-/// A fault on demand: what the next request whose line begins so is answered.
+/// A scripted response to the next request that starts with `line`.
 #[derive(Debug)]
 pub(super) struct Fault {
     pub(super) line: &'static str,
@@ -13,24 +13,24 @@ pub(super) struct Fault {
     pub(super) body: String,
 }
 
-/// What may happen to any request.
+/// A random fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mishap {
-    /// The answer is late.
+    /// The response is delayed.
     Late(Duration),
     /// `503 Service Unavailable`.
     Unavailable,
-    /// The BMC has forgotten who we are.
+    /// The session is invalidated.
     LostSession,
-    /// The order is accepted, and the machine's power stays as it is.
+    /// A reset is accepted but has no effect.
     StuckPower,
     /// The system has no `PowerState`.
     MissingPower,
-    /// `PowerState` is no text.
+    /// `PowerState` is not a string.
     WrongType,
 }
 
-/// Mishaps by chance: the same ones for the same seed and requests.
+/// Random faults, deterministic for a given seed and request sequence.
 #[derive(Debug)]
 pub struct Mishaps {
     percent: u8,
@@ -39,7 +39,7 @@ pub struct Mishaps {
 }
 
 impl Mishaps {
-    /// So many of a hundred requests meet one of `kinds`.
+    /// Injects one of `kinds` into `percent` of the requests.
     #[must_use]
     pub fn new(percent: u8, kinds: &'static [Mishap], seed: u64) -> Self {
         Self { percent, kinds, chance: fastrand::Rng::with_seed(seed) }
@@ -51,7 +51,7 @@ impl Mishaps {
     }
 }
 
-/// An error as DSP0266 8.6 has it.
+/// An error body as specified in DSP0266 8.6.
 #[must_use]
 pub fn refusal(message: &str) -> String {
     json!({"error": {"message": "see extended", "@Message.ExtendedInfo": [{"Message": message}]}})

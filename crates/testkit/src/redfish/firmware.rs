@@ -1,4 +1,4 @@
-//! A machine's firmware: BIOS settings that wait for its next start, secure boot, and updates that take a while.
+//! Simulated firmware: pending BIOS settings, secure boot and asynchronous updates.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::{RedfishBmc, refusal};
 
 /// The BIOS with its settings.
 pub const BIOS: &str = "/redfish/v1/Systems/1/Bios";
-/// What they are to be from the next start on.
+/// The settings that apply at the next boot.
 const NEXT: &str = "/redfish/v1/Systems/1/Bios/Settings";
 const SECURE_BOOT: &str = "/redfish/v1/Systems/1/SecureBoot";
 const REGISTRIES: &str = "/redfish/v1/Registries";
@@ -19,16 +19,16 @@ const UPDATES: &str = "/redfish/v1/UpdateService";
 const INVENTORY: &str = "/redfish/v1/UpdateService/FirmwareInventory";
 const TASK: &str = "/redfish/v1/TaskService/Tasks/1";
 
-/// Settings as the machine comes.
+/// The factory defaults.
 fn usual() -> Value {
     json!({"ProcTurboMode": "Enabled", "NumCores": 10, "QuietBoot": true, "SysPassword": null})
 }
 
 impl RedfishBmc {
-    /// Has it tell of the machine's firmware, and change it. BMCs of thousands of machines do without.
+    /// Adds the firmware resources. They are optional, so that large fleets can omit them.
     ///
     /// # Panics
-    /// When a test has panicked inside.
+    /// When the service's lock is poisoned.
     pub fn has_firmware(&self) {
         let bios = json!({
             "Attributes": usual(),
@@ -82,7 +82,7 @@ impl Service {
         }
     }
 
-    /// The machine starts: the BIOS takes what it was told.
+    /// Applies the pending BIOS settings at boot.
     pub(super) fn start_firmware(&mut self) {
         let next = self.resources.get(NEXT).and_then(|it| it["Attributes"].as_object().cloned());
         let Some(bios) = self.resources.get_mut(BIOS) else { return };
@@ -97,7 +97,7 @@ impl Service {
         Reply::done()
     }
 
-    /// An image whose name begins with `bad` is found out to be none.
+    /// An image whose name begins with `bad` fails the update.
     pub(super) fn update_firmware(&mut self, body: &Value) -> Reply {
         let image = body["ImageURI"].as_str().unwrap_or_default();
         let Some(version) = image.rsplit('/').next().filter(|name| !name.is_empty()) else {
@@ -117,7 +117,7 @@ impl Service {
         Reply::new(StatusCode::ACCEPTED, task.to_string())
     }
 
-    /// Who has looked at a task finds it done the next time.
+    /// A task completes after its first poll.
     pub(super) fn end_task(&mut self, path: &str) {
         if path == TASK
             && let Some(task) = self.resources.get(TASK)

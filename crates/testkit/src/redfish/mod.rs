@@ -33,7 +33,7 @@ pub use shape::{CD, SYSTEM, Shape, drive};
 /// Address of the first BMC; the others follow.
 const FIRST: Ipv4Addr = Ipv4Addr::new(127, 64, 0, 1);
 
-/// Connections that wait to be accepted: a data centre's BMCs may all be asked at once.
+/// The listen backlog. All BMCs may be polled at once.
 const WAITING_MAX: i32 = 4096;
 
 /// Largest request that is read.
@@ -45,7 +45,7 @@ pub struct RedfishSimulator {
     bmcs: Arc<[RedfishBmc]>,
 }
 
-/// The BMC of one machine, for tests to bend and to look at.
+/// One machine's BMC, which tests can modify and inspect.
 #[derive(Debug, Clone)]
 pub struct RedfishBmc {
     service: Arc<Mutex<Service>>,
@@ -54,13 +54,14 @@ pub struct RedfishBmc {
 }
 
 impl RedfishSimulator {
-    /// Starts the BMCs of so many machines, which are off, of the usual shape and without faults.
+    /// Starts the BMCs of `machines` powered-off machines, with the default shape and without
+    /// faults.
     ///
     /// # Errors
     /// When the system refuses the socket.
     pub fn start(machines: usize) -> anyhow::Result<Self> {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
-        // All of its addresses, and nobody else's.
+        // Accept on all loopback addresses, and on no other interface.
         socket.bind_device(Some(b"lo"))?;
         socket.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)).into())?;
         socket.listen(WAITING_MAX)?;
@@ -75,12 +76,13 @@ impl RedfishSimulator {
         });
         let simulator = Self { bmcs: bmcs.collect::<anyhow::Result<_>>()? };
         let router = Router::new().fallback(answer).with_state(simulator.clone());
-        let service = router.into_make_service_with_connect_info::<Called>();
+        let service = router.into_make_service_with_connect_info::<LocalAddress>();
         tokio::spawn(async move { axum::serve(listener, service).await });
         Ok(simulator)
     }
 
-    /// Serves them to others than this computer, too: the first one at `address`, the others at the ports after it.
+    /// Also serves the BMCs to other hosts: the first one at `address`, the others at the ports
+    /// after it.
     ///
     /// # Errors
     /// When an address is taken.
@@ -95,13 +97,12 @@ impl RedfishSimulator {
         Ok(())
     }
 
-    /// All of them.
     #[must_use]
     pub fn bmcs(&self) -> &[RedfishBmc] {
         &self.bmcs
     }
 
-    /// Tells from now on when a machine is switched on or off.
+    /// Subscribes to power changes.
     #[must_use]
     pub fn switched(&self) -> mpsc::UnboundedReceiver<Switched> {
         let (told, switched) = mpsc::unbounded_channel();
@@ -113,10 +114,10 @@ impl RedfishSimulator {
 }
 
 impl RedfishBmc {
-    /// Its insides.
+    /// Locks the BMC's state.
     ///
     /// # Panics
-    /// When a test has panicked inside.
+    /// When the lock is poisoned.
     pub fn service(&self) -> MutexGuard<'_, Service> {
         self.service.lock().expect("nothing panics in a service")
     }
@@ -124,7 +125,7 @@ impl RedfishBmc {
     /// Replaces or adds a property, by JSON pointer; `null` removes it.
     ///
     /// # Panics
-    /// When there is nothing to hold it.
+    /// When the parent does not exist.
     pub fn bend(&self, path: &str, pointer: &str, value: Value) {
         let mut service = self.service();
         let (parent, key) = pointer.rsplit_once('/').expect("a pointer begins with a slash");
@@ -138,17 +139,17 @@ impl RedfishBmc {
         }
     }
 
-    /// Makes it one of another vendor's.
+    /// Applies a vendor's quirks.
     pub fn take(&self, shape: Shape) {
         shape.bend(self);
     }
 
-    /// Has it serve a recorded tree from now on.
+    /// Switches to serving a recorded tree.
     pub fn serve(&self, recorded: Recorded) {
         self.service().recorded = Some(Box::new(recorded));
     }
 
-    /// Looks at or changes the BMC of a recorded tree.
+    /// Inspects or changes the BMC of a recorded tree.
     ///
     /// # Panics
     /// When it serves none.
@@ -156,10 +157,10 @@ impl RedfishBmc {
         look(self.service().recorded.as_mut().expect("it serves a recorded tree"))
     }
 
-    /// Has the next request whose `METHOD path` begins with `line` answered so.
+    /// Scripts the response to the next request whose `METHOD path` begins with `line`.
     ///
     /// # Panics
-    /// When `status` is none.
+    /// When `status` is invalid.
     pub fn fail(&self, line: &'static str, status: u16, body: &str) {
         let status = StatusCode::from_u16(status).expect("a status of HTTP");
         self.service().faults.push_back(fault::Fault { line, status, body: body.to_owned() });
@@ -198,7 +199,7 @@ impl RedfishBmc {
         self.bend(&path, "/MediaTypes", serde_json::json!(["USBStick"]));
     }
 
-    /// The requests that changed something, or were to: `METHOD path body`.
+    /// The requests other than `GET`, as `METHOD path body`.
     #[must_use]
     pub fn orders(&self) -> Vec<String> {
         let service = self.service();
@@ -222,11 +223,11 @@ impl RedfishBmc {
     }
 }
 
-/// Whom a connection is for.
+/// The local address of a connection, which selects the BMC.
 #[derive(Debug, Clone, Copy)]
-struct Called(Option<Ipv4Addr>);
+struct LocalAddress(Option<Ipv4Addr>);
 
-impl Connected<IncomingStream<'_, TcpListener>> for Called {
+impl Connected<IncomingStream<'_, TcpListener>> for LocalAddress {
     fn connect_info(stream: IncomingStream<'_, TcpListener>) -> Self {
         Self(match stream.io().local_addr() {
             Ok(SocketAddr::V4(address)) => Some(*address.ip()),
@@ -236,7 +237,7 @@ impl Connected<IncomingStream<'_, TcpListener>> for Called {
 }
 
 impl RedfishSimulator {
-    fn called(&self, Called(address): Called) -> Option<&RedfishBmc> {
+    fn called(&self, LocalAddress(address): LocalAddress) -> Option<&RedfishBmc> {
         let number = address?.to_bits().checked_sub(FIRST.to_bits())?;
         self.bmcs.get(usize::try_from(number).ok()?)
     }
@@ -244,7 +245,7 @@ impl RedfishSimulator {
 
 async fn answer(
     State(simulator): State<RedfishSimulator>,
-    ConnectInfo(called): ConnectInfo<Called>,
+    ConnectInfo(called): ConnectInfo<LocalAddress>,
     request: Request,
 ) -> Response {
     let Some(bmc) = simulator.called(called) else {

@@ -1,5 +1,5 @@
-//! A small Redfish service: resources that can be bent into any vendor's shape, power, a boot device, virtual media and
-//! sessions.
+//! A small Redfish service: editable resources for vendor quirks, power, a boot device, virtual
+//! media and sessions.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,67 +21,65 @@ const BASIC: &str = "Basic YWRtaW46c2VjcmV0";
 /// Requests that are remembered.
 const REQUESTS_MAX: usize = 1000;
 
-/// A machine was switched.
+/// A change of a machine's power state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Switched {
-    /// Its place among the simulator's.
+    /// The machine's index in the simulator.
     pub machine: usize,
-    /// What it boots; none when it was switched off.
+    /// The boot source, or `None` for a power-off.
     pub boots: Option<Boot>,
 }
 
-/// What a machine boots.
+/// A boot source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Boot {
-    /// What is in its virtual CD drive.
+    /// The virtual CD drive.
     Cd,
-    /// The network. Only the BMC of a recorded tree tells this from [`Self::Other`].
+    /// The network. Only the BMC of a recorded tree distinguishes this from [`Self::Other`].
     Network,
-    /// Something else.
     Other,
 }
 
-/// The insides of a BMC.
+/// The state of a BMC.
 #[derive(Debug)]
 pub struct Service {
     machine: usize,
-    /// What it serves, by path.
+    /// The resources by path.
     pub resources: BTreeMap<String, Arc<Value>>,
     pub(super) faults: VecDeque<Fault>,
-    /// What goes wrong by chance.
+    /// Random faults.
     pub mishaps: Option<Mishaps>,
-    /// How long each answer takes.
+    /// The delay of each response.
     pub latency: Duration,
     /// The last requests: `METHOD path`, and the body if there was one.
     pub requests: VecDeque<String>,
-    /// When the machine's power was last looked at, and the longest time between two looks.
+    /// The time of the last power state poll.
     pub looked_at: Option<Instant>,
-    /// The longest time between two looks at the machine's power.
+    /// The longest interval between two power state polls.
     pub longest_unseen: Duration,
     /// Accepts resets and carries none out.
     pub is_stuck: bool,
     /// Refuses changes without exactly this `If-Match`.
     pub if_match: Option<&'static str>,
-    /// What `InsertMedia` must have.
+    /// Parameters that `InsertMedia` requires.
     pub insert_needs: Vec<&'static str>,
-    /// What `InsertMedia` must not have.
+    /// Parameters that `InsertMedia` rejects.
     pub insert_refuses: Vec<&'static str>,
-    /// Looks at a drive until what was ordered shows.
+    /// The number of polls before a drive shows a media change.
     pub looks_until_shown: usize,
     pending: Option<(String, Value, usize)>,
-    /// Wants to know who asks: `admin` with password `secret`.
+    /// Requires authentication as `admin` with password `secret`.
     pub has_login: bool,
-    /// Of the session, if there is one.
+    /// The session's token, if any.
     pub token: Option<String>,
     /// Sessions that were opened.
     pub logins: usize,
-    /// Sends every request of a machine there.
+    /// Redirects the machine's requests to this URL.
     pub redirect: Option<String>,
     pub(super) recorded: Option<Box<super::Recorded>>,
     pub(super) tells: Option<mpsc::UnboundedSender<Switched>>,
 }
 
-/// An answer.
 pub(super) struct Reply {
     pub(super) status: StatusCode,
     pub(super) body: String,
@@ -133,7 +131,7 @@ impl Service {
         }
     }
 
-    /// The answer to a request, and how late it is.
+    /// Returns the delay and the response for a request.
     pub(super) fn receive(
         &mut self,
         method: &Method,
@@ -278,7 +276,7 @@ impl Service {
         system["PowerState"] = state.into();
         let boots = on.then(|| boot(&mut system["Boot"], holds_cd));
         if let Some(tells) = &self.tells {
-            // Whoever listened may have heard enough.
+            // The subscriber may be gone.
             tells.send(Switched { machine: self.machine, boots }).ok();
         }
         if on {
@@ -307,7 +305,7 @@ impl Service {
         Reply::done()
     }
 
-    /// Carries an order to a drive out when it was looked at often enough.
+    /// Applies a pending media change after enough polls.
     fn show_what_is_due(&mut self, path: &str) {
         let Some((drive, change, looks)) = &mut self.pending else { return };
         if *looks > 0 {
@@ -320,7 +318,7 @@ impl Service {
         self.pending = None;
     }
 
-    /// Whether there is a medium in a drive for CDs. One that was ordered is, though it may not show yet.
+    /// Whether a CD drive has a medium, including a pending one.
     fn holds_cd(&self) -> bool {
         self.resources.iter().any(|(path, drive)| {
             let ordered = self.pending.as_ref().filter(|(place, ..)| place == path);
@@ -344,7 +342,7 @@ impl Service {
     }
 }
 
-/// What a machine boots that is switched on now. An override for one boot is used up by it.
+/// The boot source at power-on. Consumes a one-time override.
 fn boot(boot: &mut Value, holds_cd: bool) -> Boot {
     let boots_cd = holds_cd
         && boot["BootSourceOverrideEnabled"] != "Disabled"

@@ -1,4 +1,4 @@
-//! What vendors make of the schemas.
+//! Vendor variations of the Redfish schemas.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,9 +17,9 @@ const ALLOWED_SOURCES: &str = "/Boot/BootSourceOverrideTarget@Redfish.AllowableV
 /// A family of BMCs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
-    /// As most have it, and as they start.
+    /// The most common behaviour, and the default.
     Usual,
-    /// The CD is on USB, and all settings are wanted each time.
+    /// The CD is on USB, and all settings are required in each request.
     Supermicro,
     /// The drives are the manager's, as before Redfish 2021, and show a medium only after a while.
     MediaOfManager,
@@ -30,7 +30,6 @@ pub enum Shape {
 }
 
 impl Shape {
-    /// Each of them.
     pub const ALL: [Self; 5] =
         [Self::Usual, Self::Supermicro, Self::MediaOfManager, Self::PatchedDrive, Self::StrictEtag];
 
