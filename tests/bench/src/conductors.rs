@@ -1,6 +1,6 @@
 //! The processor time that members and conductors need to enrol and verify a fleet, by the number of conductors.
 //!
-//! There is no peer: each size is held against the first, times the target.
+//! There is no peer: each size is compared with the first, times the target.
 
 use anyhow::Context;
 use bessemer_testkit::{Cluster, Options, Process};

@@ -9,12 +9,12 @@ use anyhow::{Context, ensure};
 
 /// Where the file system begins on the disk.
 pub(crate) const FILE_SYSTEM_OFFSET_MIB: u64 = 1;
-/// Left behind the partition for the backup GPT.
+/// Reserved after the partition for the backup GPT.
 const TAIL_MIB: u64 = 1;
 /// Where real files come from: programs, libraries and documents in the mix of a system image.
 pub(crate) const FILES: [&str; 4] = ["/usr/bin", "/usr/lib", "/usr/share", "/usr/sbin"];
 
-/// Runs a program and returns what it printed; what it complains about is the error.
+/// Runs a program and returns its stdout, or its stderr as the error.
 pub(crate) fn run(program: &str, arguments: &[&OsStr]) -> anyhow::Result<String> {
     let output = Command::new(program)
         .args(arguments)
@@ -40,7 +40,7 @@ pub(crate) struct Size {
     /// Size of the disk in MiB.
     #[arg(long, default_value_t = 3072)]
     pub(crate) size_mib: u64,
-    /// How much of it is files, in per cent.
+    /// Percentage of the disk that is filled with files.
     #[arg(long, default_value_t = 40)]
     filled_percent: u64,
 }
@@ -66,7 +66,7 @@ impl Size {
         fs::create_dir_all(&stage)?;
         let mut left = filled_bytes;
         for (number, root) in FILES.iter().enumerate() {
-            // Each directory gives its part, so that no kind of file is the only one.
+            // Take a share from each directory, to get a mix of file types.
             let share = filled_bytes / FILES.len() as u64 * (number as u64 + 1);
             let keep = filled_bytes.saturating_sub(share);
             copy(Path::new(root), &stage.join(number.to_string()), &mut left, keep)?;

@@ -1,6 +1,6 @@
 //! How long the cluster is without a leader, and nodes without a conductor, when one is killed.
 //!
-//! There is no peer to run: the figures stand against the bounds that operators are promised.
+//! There is no peer to run: the figures are compared with the documented bounds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,13 +14,13 @@ use uuid::Uuid;
 
 use crate::report::Report;
 
-/// What is killed how often.
+/// Options of the failover benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// Rounds of each case.
     #[arg(long, default_value_t = 30)]
     rounds: usize,
-    /// Nodes of the fleet, at rest.
+    /// Idle nodes in the fleet.
     #[arg(long, default_value_t = 1000)]
     nodes: usize,
     /// Nodes in the middle of an image write.
@@ -28,16 +28,16 @@ pub(crate) struct Arguments {
     deploying: usize,
 }
 
-/// A client is accepted again after the leader is gone.
+/// The bound from the leader's death to the next accepted command.
 const LEADER_BOUND: Duration = Duration::from_millis(1500);
 
-/// A lost conductor's nodes go on.
+/// The bound from a conductor's death until work on its nodes resumes.
 const CONDUCTOR_BOUND: Duration = Duration::from_secs(5);
 
-/// A round that takes longer is a failure and not a figure.
+/// A longer round counts as a failure.
 const ROUND_LIMIT: Duration = Duration::from_secs(60);
 
-/// How often nodes are looked at; the figures are no finer.
+/// The polling interval, and thus the resolution of the results.
 const LOOK: Duration = Duration::from_millis(20);
 
 /// The network is so slow that no write ends before the last round.

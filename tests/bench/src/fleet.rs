@@ -1,9 +1,9 @@
-//! A fleet's life: enrolled, made available (verified and cleaned), deployed. What it costs by the fleet's size.
+//! The cost of enrolling, verifying, cleaning and deploying a fleet, by its size.
 //!
-//! Runs `bessemer dev`, the whole cluster in one process, whose simulated machines run real agents as tasks: they look
-//! their node up, open their session, erase, write the image from the cache and report, as on a machine. The image is as
-//! small as an image can be, so that what is measured is the control plane. There is no peer: each size is held against the
-//! smallest, and a cost that lies on a line has a ratio of 1.
+//! Runs `bessemer dev`, the whole cluster in one process, whose simulated machines run real agents
+//! as tasks: they look their node up, open their session, erase, write the image from the cache and
+//! report, as on a machine. The image is minimal, so that the control plane dominates. There is no
+//! peer: each size is compared with the smallest, and linear scaling has a ratio of 1.
 
 use std::fs;
 use std::io::Write;
@@ -34,21 +34,21 @@ pub(crate) struct Arguments {
 /// Size of the image and of each disk.
 pub(crate) const IMAGE_BYTES: u64 = 1 << 20;
 
-/// What of the image is not zeros.
+/// The non-zero part of the image.
 const CONTENT_BYTES: usize = 64 << 10;
 
-/// Calls under way at once.
+/// Concurrent calls.
 const CLIENTS: usize = 64;
 
 /// How long the cluster may take to start.
 const START_LIMIT: Duration = Duration::from_secs(30);
 
-/// How long a phase may take for each node, and at the least.
+/// A phase's timeout per node, and its minimum.
 const NODE_LIMIT: Duration = Duration::from_millis(200);
 const PHASE_LIMIT: Duration = Duration::from_secs(60);
 
-/// What a fleet of some size cost.
-struct Life {
+/// The results for one fleet size.
+struct FleetCost {
     enrolled_seconds: f64,
     available_seconds: f64,
     deployed_seconds: f64,
@@ -56,7 +56,7 @@ struct Life {
     peak_rss_bytes: u64,
 }
 
-impl Life {
+impl FleetCost {
     fn seconds(&self) -> f64 {
         self.enrolled_seconds + self.available_seconds + self.deployed_seconds
     }
@@ -89,7 +89,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn live(nodes: usize) -> anyhow::Result<Life> {
+async fn live(nodes: usize) -> anyhow::Result<FleetCost> {
     let directory = tempfile::Builder::new().prefix("bessemer-fleet-").tempdir()?;
     let image = directory.path().join("image.raw");
     make_image(&image)?;
@@ -113,7 +113,7 @@ async fn live(nodes: usize) -> anyhow::Result<Life> {
     let deployment = deployment_of(&image, &digest_of_file(&image)?);
     deploy(client, nodes, &deployment).await?;
     let deployed = Instant::now();
-    Ok(Life {
+    Ok(FleetCost {
         enrolled_seconds: (enrolled - begin).as_secs_f64(),
         available_seconds: (available - enrolled).as_secs_f64(),
         deployed_seconds: (deployed - available).as_secs_f64(),

@@ -1,5 +1,5 @@
-//! What the simulated BMCs switch: machines that run the real agent while they are booted from their virtual CD. For a bench in this
-//! process, or for a cluster that runs elsewhere.
+//! Simulated machines that run the real agent while booted from their virtual CD. They serve a
+//! benchmark in this process or an external cluster.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -16,24 +16,25 @@ use tokio_util::sync::CancellationToken;
 /// Machines for a cluster that runs elsewhere.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// How many there are.
+    /// Number of machines.
     #[arg(long, default_value_t = 8)]
     count: usize,
-    /// Where the BMC of the first one listens; the others have the ports after it. Login `admin`, password `secret`.
+    /// Listen address of the first BMC; the others use the following ports. Login `admin`, password
+    /// `secret`.
     #[arg(long, default_value = "127.0.0.1:8001")]
     listen: SocketAddr,
     /// gRPC address of a member of the API, as their agents reach it; repeat it for each.
     #[arg(long = "api-url", value_delimiter = ',', required = true, value_name = "URL")]
     api_urls: Vec<String>,
-    /// Where their disks are kept.
+    /// Directory for the machines' disks.
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Size of each disk; only what is written takes room.
+    /// Size of each sparse disk.
     #[arg(long, default_value_t = 16 << 30)]
     disk_bytes: u64,
 }
 
-/// Runs machines until this process ends. With it their BMCs forget everything; the disks are kept.
+/// Runs machines until this process ends. BMC state is then lost; the disks are kept.
 pub(crate) async fn serve(arguments: Arguments) -> anyhow::Result<()> {
     let _telemetry = telemetry::init("bessemer-agent", &telemetry::Config::default())?;
     let Arguments { count, listen, api_urls, data_dir, disk_bytes } = arguments;
@@ -52,12 +53,12 @@ pub(crate) async fn serve(arguments: Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What machines have in common.
+/// Settings shared by all machines.
 #[derive(Debug, Clone)]
 pub(crate) struct Machines {
-    /// Where their agents look themselves up.
+    /// The API addresses for the agents' lookups.
     pub(crate) api_urls: Vec<String>,
-    /// Where each has a directory.
+    /// The parent of the machines' directories.
     pub(crate) home: PathBuf,
     /// Size of each disk.
     pub(crate) disk_bytes: u64,
@@ -65,7 +66,7 @@ pub(crate) struct Machines {
     pub(crate) firmware: Duration,
 }
 
-/// Of a machine's only network interface.
+/// The address of a machine's only network interface.
 pub(crate) fn mac_address(number: usize) -> String {
     let [.., a, b, c] = number.to_be_bytes();
     format!("52:54:00:{a:02x}:{b:02x}:{c:02x}")
@@ -129,7 +130,7 @@ async fn boot(
     }
 }
 
-/// The machine's disk, empty at first. What is in its memory is gone.
+/// Returns the machine's disk, creating it if needed, and clears its volatile state.
 fn disk(home: &Path, bytes: u64) -> std::io::Result<PathBuf> {
     let run = home.join("run");
     if run.exists() {

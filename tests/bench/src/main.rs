@@ -21,7 +21,7 @@ mod time_to_active;
 use bessemer_testkit::enter_own_network;
 use clap::{Parser, Subcommand};
 
-/// As the API has it: some benches run a member of its cluster.
+/// The API's allocator, because some benchmarks run a member in this process.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -45,11 +45,12 @@ enum Bench {
     ControlPlane(control_plane::Arguments),
     /// Writing the next version of an image over the one before, against writing it to an empty disk.
     Reimage(reimage::Arguments),
-    /// How long a killed leader and a killed conductor are missed.
+    /// Recovery time after killing a leader or a conductor.
     Failover(failover::Arguments),
-    /// A fleet's life, by its size: enrolled, made available, deployed.
+    /// Enrolling, cleaning and deploying a fleet, by its size.
     Fleet(fleet::Arguments),
-    /// The recorded power of a data centre kept true, and a thousand deployments at once, by BMCs that serve Redfish.
+    /// Power state sync of a data centre, and a thousand concurrent deployments, through Redfish
+    /// BMCs.
     Power(power::Arguments),
     /// Many machines that read one image from two caches at once, one of which is lost in the middle.
     Swarm(swarm::Arguments),
@@ -61,7 +62,7 @@ enum Bench {
     TimeToActive(time_to_active::Arguments),
     /// The cluster's processor time for the same work, by the number of conductors.
     Conductors(conductors::Arguments),
-    /// A very large fleet: its life, snapshot, restart, failover and listing.
+    /// A very large fleet: lifecycle, snapshot, restart, failover and listing.
     Scale(scale::Arguments),
     /// Measures nothing: serves simulated machines, behind BMCs that speak Redfish, to a cluster that runs elsewhere.
     Machines(machines::Arguments),
@@ -77,7 +78,7 @@ fn main() -> anyhow::Result<()> {
         enter_own_network()?;
     }
     let mut runtime = match bench {
-        // It measures round trips: threads of its own that wake one another would be measured with them.
+        // Use one thread, so that cross-thread wakeups do not inflate the round-trip times.
         Bench::ControlPlane(_) => tokio::runtime::Builder::new_current_thread(),
         _ => tokio::runtime::Builder::new_multi_thread(),
     };

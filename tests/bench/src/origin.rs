@@ -1,4 +1,4 @@
-//! A web server as plain as can be: whole files by `sendfile`, so that it costs next to nothing.
+//! A minimal web server that sends whole files with `sendfile`, for negligible overhead.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
@@ -14,7 +14,7 @@ pub(crate) fn serve(directory: &Path) -> io::Result<SocketAddr> {
     thread::spawn(move || {
         for connection in listener.incoming().flatten() {
             let directory = directory.clone();
-            // A client that goes away is no matter.
+            // Ignore clients that disconnect.
             thread::spawn(move || drop(answer(&connection, directory)));
         }
     });

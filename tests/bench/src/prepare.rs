@@ -25,7 +25,7 @@ use crate::{disk, origin, run};
 /// How long the cache may take to start.
 const START_LIMIT: Duration = Duration::from_secs(10);
 
-/// What to prepare and how often.
+/// Options of the preparation benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     #[command(flatten)]
@@ -36,12 +36,12 @@ pub(crate) struct Arguments {
     /// zstd levels of the pack to measure.
     #[arg(long, value_delimiter = ',', default_values_t = [bessemer_image_cache::DEFAULT_COMPRESSION_LEVEL], allow_negative_numbers = true)]
     levels: Vec<i32>,
-    /// Where to work; needs about four times the disk's size. Default: a temporary directory.
+    /// Working directory; needs about four times the disk's size. Default: a temporary directory.
     #[arg(long)]
     directory: Option<PathBuf>,
 }
 
-/// The source that is a file of the cache's own, and is not downloaded.
+/// The case whose source is a local file.
 const LOCAL: &str = "qcow2-local";
 
 /// The same disk in the formats that users have.
@@ -56,7 +56,7 @@ const SOURCES: [(&str, &[&str]); 5] = [
 /// One preparation by the cache.
 struct Ours {
     seconds: f64,
-    /// What a second request for the same image took.
+    /// The duration of a second request for the same image.
     again_seconds: f64,
     peak_rss_bytes: u64,
     peak_disk_bytes: u64,
@@ -151,7 +151,7 @@ fn measure_peer(directory: &Path, url: &str, name: &str, checksum: &str) -> anyh
         ensure!(sha256(&source)? == checksum, "the download differs from the source");
         Ok(())
     })?;
-    // What is raw already need not be converted, and its digest is known.
+    // A raw source needs no conversion, and its digest is known.
     let mut raw_sha256 = checksum.to_owned();
     if name != "raw" {
         step(2, &mut || {
@@ -207,11 +207,11 @@ async fn measure_ours(
     peaks.is_over.store(true, Ordering::Relaxed);
     watcher.thread().unpark();
     watcher.join().map_err(|_| anyhow::anyhow!("the disk watcher died"))?;
-    // Of the cache, and of the process that decodes for it.
+    // The sum for the cache and its decoder.
     let peak_rss_bytes = bessemer_testkit::peak_rss_bytes(cache.0.id())?
         + peaks.decoder_rss_bytes.load(Ordering::Relaxed);
     drop(cache);
-    // What is left after the preparation is the pack, not extra.
+    // The final pack does not count as temporary space.
     let peak_disk_bytes =
         peaks.disk_bytes.load(Ordering::Relaxed).saturating_sub(image.pack_size_bytes);
     fs::remove_dir_all(&data)?;
@@ -219,7 +219,7 @@ async fn measure_ours(
     Ok(Ours { seconds, again_seconds, peak_rss_bytes, peak_disk_bytes, image })
 }
 
-/// Asks for an image; answers it, and after how many seconds it was there.
+/// Prepares an image, and returns it with the elapsed seconds.
 async fn prepare(
     client: &mut ImageServiceClient<Channel>,
     request: v1::PrepareImageRequest,
@@ -236,7 +236,7 @@ async fn prepare(
     Ok((image, began.elapsed().as_secs_f64()))
 }
 
-/// What a preparation took at the most, as it was seen from time to time.
+/// The sampled peak usage of a preparation.
 #[derive(Default)]
 struct Peaks {
     disk_bytes: AtomicU64,
@@ -244,7 +244,7 @@ struct Peaks {
     is_over: AtomicBool,
 }
 
-/// The most that a process of a cache's has held so far; 0 when it has none.
+/// The peak memory of the cache's decoder; 0 if none is running.
 fn decoder_rss_bytes(cache: u32) -> u64 {
     let tasks = fs::read_dir(format!("/proc/{cache}/task")).into_iter().flatten().flatten();
     let children = tasks.filter_map(|task| fs::read_to_string(task.path().join("children")).ok());

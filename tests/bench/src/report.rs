@@ -1,4 +1,4 @@
-//! How results are printed: a table for people, then one line a case for programs.
+//! Prints results as a table, followed by one machine-readable line per case.
 
 /// Results of a bench, gathered case by case.
 pub(crate) struct Report {
@@ -9,7 +9,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// A report with these columns behind the case's name.
+    /// A report with these columns after the case's name.
     pub(crate) fn new(bench: &'static str, columns: &[&str]) -> Self {
         let header = std::iter::once("case").chain(columns.iter().copied());
         Self {
@@ -39,7 +39,7 @@ impl Report {
     }
 
     /// Prints the table, and as the last lines `ratio BENCH.CASE OURS PEER RATIO`, where a ratio
-    /// above 1 says that ours is better.
+    /// above 1 means that ours is better.
     pub(crate) fn print(&self) {
         let width = |column: usize| {
             let cells = self.rows.iter().chain([&self.header]).map(|row| row[column].len());
@@ -58,7 +58,6 @@ impl Report {
     }
 }
 
-/// The middle one of some measurements.
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied().unwrap_or(f64::NAN)

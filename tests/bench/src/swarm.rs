@@ -1,8 +1,8 @@
 //! Many machines read one image at once from two image caches, each behind a link of its own; one cache is lost in the
 //! middle of the second case.
 //!
-//! There is no peer to run: the figures stand against the time that the links need for the bytes. Hosts are network
-//! namespaces, so it takes root.
+//! There is no peer to run: the figures are compared with the time that the links need for the
+//! bytes. Hosts are network namespaces, so it takes root.
 
 use std::time::{Duration, SystemTime};
 
@@ -24,24 +24,25 @@ pub(crate) struct Arguments {
     /// Size of the image's data in MiB; it does not compress.
     #[arg(long, default_value_t = 128)]
     data_mib: u64,
-    /// What each cache's link carries, in MiB a second.
+    /// Bandwidth of each cache's link, in MiB/s.
     #[arg(long, default_value_t = 64)]
     link_mib: u64,
 }
 
-/// What each machine gets before all of them are at the start.
+/// The rate limit until all machines have started.
 const HELD_BYTES_PER_SECOND: u64 = 4 << 10;
 
 /// How long anything may take before it counts as failed.
 const LIMIT: Duration = Duration::from_secs(300);
 
-/// The total time may be so much longer than the links need.
+/// The allowed ratio of the total time to the links' minimum.
 const BOUND: f64 = 1.2;
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
-    // Less than the link carries, headers included, so that the cache and not a queue on the way decides who is next.
+    // Stay below the link's capacity, including headers, so that the cache and not a network queue
+    // schedules the clients.
     let pace = (arguments.link_mib << 20) * 9 / 10;
-    // All machines are on one host, so it is by their deployments that the caches tell them apart.
+    // All machines share one address, so the caches must identify them by signed URLs.
     let key = tempfile::NamedTempFile::new()?;
     std::fs::write(key.path(), uuid::Uuid::new_v4().to_string())?;
     let options = Options {
@@ -71,7 +72,6 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The cluster, and what its machines are to get.
 struct Swarm {
     cluster: Cluster,
     deployment: DeploymentSpec,
@@ -81,7 +81,7 @@ struct Swarm {
 }
 
 impl Swarm {
-    /// Has both caches hold the image. Answers what of it travels to each machine, in bytes.
+    /// Loads the image into both caches. Returns the bytes transferred per machine.
     async fn prepare(&self) -> anyhow::Result<u64> {
         let node = "warm-up";
         self.cluster.available_node(node, self.raw_bytes).await?;
@@ -158,7 +158,7 @@ impl Swarm {
         Ok(())
     }
 
-    /// Lets every machine have that much a second; 0 is what the links carry.
+    /// Limits each machine's rate. 0 lifts the limit.
     fn hold(&self, bytes_per_second: u64) {
         let proxies = self.cluster.caches.iter().map(|cache| &cache.proxy);
         proxies.for_each(|proxy| proxy.limit_bytes_per_second(bytes_per_second));
@@ -169,7 +169,7 @@ impl Swarm {
         hosts.try_for_each(|host| host.limit_sent_bytes_per_second(bytes_per_second))
     }
 
-    /// The nodes, once the step that writes the image is so far on each of them.
+    /// Waits until every node's write step satisfies `is_so_far`.
     async fn until_all(
         &self,
         what: &str,

@@ -30,7 +30,7 @@ pub(crate) struct Arguments {
     /// The time that the download of a new image takes. At most that of the firmware.
     #[arg(long, default_value_t = 90.0)]
     download_seconds: f64,
-    /// Both pass this many times faster.
+    /// Speed-up factor for the firmware and download times.
     #[arg(long, default_value_t = 20.0)]
     time_scale: f64,
 }

@@ -1,4 +1,4 @@
-//! What is written: disks of several kinds, in the formats that a server may have them in.
+//! Benchmark images of several kinds and formats.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -13,7 +13,7 @@ use bessemer_testkit::digest_of_file;
 use crate::disk::FILES;
 use crate::{origin, run};
 
-/// What file systems allocate, in bytes.
+/// The file system block size.
 const BLOCK_BYTES: usize = 4096;
 
 /// An image behind a web server.
@@ -69,7 +69,7 @@ impl Image {
         format!("{}/{file}", self.origin)
     }
 
-    /// How long the file is that `zstd -3` makes of what is not zero: what could be sent at best.
+    /// The size of the non-zero data after `zstd -3`: the baseline for transferred bytes.
     pub(super) fn zstd_bytes(&self) -> anyhow::Result<u64> {
         let compressed = self.directory.join("data.zst");
         let mut zstd = Command::new("zstd")

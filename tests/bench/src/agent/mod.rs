@@ -1,9 +1,9 @@
 //! Writing an image to a disk: from the bytes that a server holds to a disk that can be booted.
 //!
-//! Ours is a deployment by a whole cluster of processes; the figures are those that the agent itself
-//! reports for its `write_image` step, manifest, wiping and flushing included. The peers are what is
-//! done by Ironic's agent (raw streaming) and by hand: a raw image through `curl | dd` with its digest taken on the
-//! way, and a qcow2 that is downloaded, checked and converted to the disk.
+//! Ours is a deployment by a whole cluster of processes; the figures are those that the agent
+//! itself reports for its `write_image` step, manifest, wiping and flushing included. The peers are
+//! Ironic's agent (raw streaming) and manual methods: a raw image through `curl | dd` with its
+//! digest taken on the way, and a qcow2 that is downloaded, checked and converted to the disk.
 
 mod first;
 mod image;
@@ -30,7 +30,7 @@ use target::Disk;
 /// How long the largest image may take to be prepared and written.
 const LARGE_LIMIT: Duration = Duration::from_secs(3600);
 
-/// What to write and how often.
+/// Options of the agent benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     #[command(flatten)]
@@ -48,17 +48,17 @@ pub(crate) struct Arguments {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Kind {
-    /// A system's disk, partly empty: against how it is written by hand.
+    /// A partly empty system disk, compared with manual methods.
     System,
     /// The first deployment of that disk as a new qcow2, also in the size of the large image.
     First,
-    /// A disk without zeros: against the slowest of what a write is made of.
+    /// A disk without zeros, compared with the slowest stage of a write.
     Full,
-    /// The system's disk, made much larger and left empty: for the agent's memory.
+    /// The system disk with a large empty tail, to measure the agent's memory.
     Large,
 }
 
-/// What one way of writing cost.
+/// The cost of one write method.
 struct Written {
     seconds: f64,
     wire_bytes: u64,
@@ -70,7 +70,7 @@ const COLUMNS: [&str; 6] = ["ours", "peer", "ours, wire", "peer, wire", "ours, R
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let mut report = Report::new("agent", &COLUMNS);
     for kind in &arguments.images {
-        // One for each: an image's files are large, and gone with the cluster.
+        // Use one cluster per image, so that its large files are removed.
         let cluster = cluster().await?;
         match kind {
             Kind::System => write_system(&cluster, &arguments, &mut report).await?,
@@ -172,7 +172,7 @@ async fn write_large(
     arguments: &Arguments,
     report: &mut Report,
 ) -> anyhow::Result<()> {
-    /// What an agent may take.
+    /// The agent's memory limit.
     const BOUND_BYTES: u64 = 64 << 20;
     let raw = arguments.disk.make(cluster.home())?;
     let data_bytes = fs::metadata(&raw)?.len();
@@ -187,7 +187,7 @@ async fn write_large(
     deployment.image =
         deployment.image.map(|image| ImageSpec { disk_format: "raw".to_owned(), ..image });
     let written = written(cluster, "large", deployment).await?;
-    // All behind the system is empty, in the image and so on the disk.
+    // Everything after the system's data is empty, in the image and on the disk.
     ensure!(digest_of_prefix(disk.path(), data_bytes)? == digest_of_prefix(&raw, data_bytes)?);
     ensure!(disk.allocated_bytes()? <= data_bytes, "zeros take room on the disk");
     let mut row = vec![String::new(); COLUMNS.len()];
@@ -228,7 +228,7 @@ fn spec(image: &Image) -> ImageSpec {
     }
 }
 
-/// Has the image prepared ahead of its deployments, as an operator does who has many to make.
+/// Prefetches the image, as an operator would before many deployments.
 pub(crate) async fn prefetch(cluster: &Cluster, image: ImageSpec) -> anyhow::Result<()> {
     let request = PrepareImageRequest {
         image: Some(image),
@@ -261,7 +261,7 @@ async fn deploy(
     Ok(written)
 }
 
-/// Deploys, and answers what the agent said of its write.
+/// Deploys, and returns the agent's figures for the write.
 async fn written(
     cluster: &Cluster,
     name: &str,

@@ -1,4 +1,4 @@
-//! What a write is made of, each part alone and on all cores: no way of writing is faster than the slowest.
+//! Measures each stage of a write alone on all cores. The slowest is a lower bound for any method.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -13,7 +13,7 @@ use super::image::Image;
 use super::target::Disk;
 use crate::run;
 
-/// Writes under way at once: a disk is not at its limit with one.
+/// Concurrent writes. A single one does not saturate a disk.
 const WRITERS: u64 = 4;
 
 /// Seconds that each part takes for the whole image.

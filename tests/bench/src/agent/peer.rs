@@ -54,7 +54,8 @@ pub(super) fn by_qemu(image: &Image, qcow2: &Qcow2) -> anyhow::Result<Written> {
     by_shell(image, &script, *bytes)
 }
 
-/// Raw streaming by ironic-python-agent, which is installed beside the bench. As ours does, it says itself how long it took.
+/// Raw streaming by ironic-python-agent, which is installed beside the bench. Like ours, it reports
+/// its own duration.
 pub(super) fn by_ironic_agent(image: &Image) -> anyhow::Result<Written> {
     let python = python(binary("bessemer").parent().context("no directory")?, IRONIC_AGENT);
     let program = concat!(env!("CARGO_MANIFEST_DIR"), "/../ironic/stream.py");

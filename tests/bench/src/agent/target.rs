@@ -1,4 +1,4 @@
-//! Where images are written to: a loop device, which behaves as a disk does, or a file for who may not have one.
+//! The write target: a loop device, or a file where loop devices are unavailable.
 
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
@@ -21,7 +21,7 @@ impl Disk {
     pub(super) fn make(directory: &Path, bytes: u64) -> anyhow::Result<Self> {
         let file = directory.join("target.img");
         File::create(&file)?.set_len(bytes)?;
-        // Past the page cache, as a disk has none.
+        // Bypass the page cache, like a real disk.
         let device = run!("losetup", "--find", "--show", "--direct-io=on", &file);
         let device = match device {
             Ok(path) => Some(PathBuf::from(path.trim())),
@@ -37,7 +37,7 @@ impl Disk {
         self.device.as_ref().unwrap_or(&self.file)
     }
 
-    /// Bytes that it holds, without what was never written or made zero.
+    /// The allocated size, excluding holes.
     pub(super) fn allocated_bytes(&self) -> anyhow::Result<u64> {
         use std::os::unix::fs::MetadataExt as _;
         Ok(fs::metadata(&self.file)?.blocks() * 512)
@@ -50,7 +50,7 @@ impl Disk {
         let disk = cluster.disk(&node);
         let machine = disk.parent().context("a disk belongs to a machine")?;
         fs::create_dir_all(machine)?;
-        // In one step: the machine may be looked at already, and would make itself a disk.
+        // Replace atomically: a concurrent poll of the machine would create its own disk.
         let link = machine.join("disk.link");
         symlink(self.path(), &link)?;
         fs::rename(link, disk)?;

@@ -1,4 +1,4 @@
-//! What clients do with a server, and what that costs.
+//! The client workload and its measurements.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::server::Server;
 
-/// A node's life: each verb, and the state that it leads to.
+/// A node's lifecycle: each verb, and the state that it leads to.
 const LIFECYCLE: [(&str, &str); 4] = [
     ("manage", "manageable"),
     ("provide", "available"),
@@ -18,46 +18,46 @@ const LIFECYCLE: [(&str, &str); 4] = [
     ("undeploy", "available"),
 ];
 
-/// Lists that are asked for, unless there are more clients.
+/// The number of list requests, unless there are more clients.
 const LISTS: usize = 20;
 
 /// Nodes in a page of a list, at most.
 const PAGE_NODES_MAX: usize = 1_000;
 
-/// Nodes that go through everything before it is measured, so that a server has loaded its code.
+/// Nodes for an unmeasured warm-up, in which the server loads its code.
 const WARM_UP_NODES: usize = 10;
 
 /// How long a node may take from one state to the next.
 const STATE_LIMIT: Duration = Duration::from_secs(300);
 
-/// How long a client looks without a pause whether a node is there: a timer knows no less than a millisecond.
+/// How long to busy-poll a node's state, because timers have millisecond resolution.
 const EAGER: Duration = Duration::from_millis(5);
 
-/// Its first pause then, and its longest: each is twice the one before.
+/// The initial and maximum intervals of the exponential backoff that follows.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What a kind of requests cost.
+/// The throughput and latency of one request type.
 pub(super) struct Cost {
     pub(super) per_second: f64,
     pub(super) p99_milliseconds: f64,
 }
 
-/// What a whole load cost a server.
+/// The results of a whole workload.
 pub(super) struct Measured {
     /// By kind of requests.
     pub(super) costs: [(&'static str, Cost); 5],
-    /// Most memory that it held.
+    /// The server's peak memory.
     pub(super) memory_bytes: u64,
-    /// How much of that came with the load.
+    /// The part of the peak caused by the load.
     pub(super) growth_bytes: u64,
-    /// Answers 409 and 503.
+    /// The number of 409 and 503 responses.
     pub(super) refused: usize,
     /// Connections that the server dropped.
     pub(super) dropped: usize,
 }
 
-/// Puts a server that is new through everything.
+/// Runs the whole workload on a fresh server.
 pub(super) async fn measure(
     server: Server,
     nodes: usize,
@@ -117,7 +117,7 @@ fn path(number: usize) -> String {
     format!("/v1/nodes/node-{number}")
 }
 
-/// Asks for a verb, and waits until the node is where that leads.
+/// Requests a provision verb and waits for `state`.
 async fn provision(server: &Server, path: &str, verb: &str, state: &str) -> anyhow::Result<()> {
     let body = json!({ "target": verb });
     server.ask(Method::PUT, &format!("{path}/states/provision"), Some(&body)).await?;
@@ -135,7 +135,8 @@ async fn provision(server: &Server, path: &str, verb: &str, state: &str) -> anyh
     }
 }
 
-/// Lists with all details. The nodes of one are counted, and each of the others must be about as long.
+/// Requests detailed lists. Counts the nodes of the first, and checks that the others have a
+/// similar size.
 async fn lists(server: &Server, nodes: usize, clients: usize) -> anyhow::Result<Cost> {
     let path = "/v1/nodes/detail";
     let first = server.get(path).await?;
@@ -150,7 +151,7 @@ async fn lists(server: &Server, nodes: usize, clients: usize) -> anyhow::Result<
     .await
 }
 
-/// Does something so many times, by so many clients at once.
+/// Runs `call` a total of `times`, with `clients` concurrent callers.
 async fn timed<T>(
     times: usize,
     clients: usize,

@@ -14,13 +14,13 @@ use self::load::{Measured, measure};
 use self::server::Server;
 use crate::report::{Report, mebibytes};
 
-/// What is asked of both.
+/// Options of the control plane benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// Numbers of nodes. Ironic takes three to ten minutes for 200, at each number of clients.
     #[arg(long, value_delimiter = ',', default_values_t = [200, 1_000])]
     nodes: Vec<usize>,
-    /// Requests under way at once.
+    /// Numbers of concurrent requests.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 64])]
     clients: Vec<usize>,
 }
@@ -38,7 +38,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
                 measure(Server::start_ironic().await?, nodes, clients).await.context("Ironic")?;
             println!("409 and 503: ours {}, Ironic {}", ours.refused, peer.refused);
             println!("dropped connections: ours {}, Ironic {}", ours.dropped, peer.dropped);
-            // At once: a later case that fails is not to cost an hour of results.
+            // Print immediately, so that a later failure does not lose an hour of results.
             let mut report = Report::new("control-plane", &["ours", "Ironic"]);
             compare(&mut report, &format!("{nodes}x{clients}"), &ours, &peer);
             report.print();

@@ -17,10 +17,10 @@ const IRONIC: &str = "ironic==39.0.0";
 /// How long a server may take to start.
 const START_LIMIT: Duration = Duration::from_secs(180);
 
-/// How long it may take to answer.
+/// The request timeout.
 const ANSWER_LIMIT: Duration = Duration::from_secs(300);
 
-/// After this long a client that was turned away comes again.
+/// The delay before retrying a refused request.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 /// Dropped connections after which one request fails.
@@ -33,7 +33,7 @@ pub(super) struct Server {
     base: String,
     /// Its deploy interface that writes nothing.
     pub(super) deploy_interface: &'static str,
-    /// Answers 409 and 503 so far: clients had to come again.
+    /// The number of 409 and 503 responses, each of which was retried.
     pub(super) refused: Cell<usize>,
     /// Connections that it closed without a complete response.
     pub(super) dropped: Cell<usize>,
@@ -72,7 +72,8 @@ impl Server {
         deploy_interface: &'static str,
         home: TempDir,
     ) -> anyhow::Result<Self> {
-        // Ironic under many clients leaves connections waiting for longer than the 30 s after which TCP would be told to give up.
+        // Under load, Ironic stalls connections for longer than the default TCP user timeout of 30
+        // s.
         let http =
             reqwest::Client::builder().timeout(ANSWER_LIMIT).tcp_user_timeout(None).build()?;
         let server = Self {
@@ -93,12 +94,11 @@ impl Server {
         Ok(server)
     }
 
-    /// What is at a path.
     pub(super) async fn get(&self, path: &str) -> anyhow::Result<Value> {
         Ok(serde_json::from_slice(&self.send(Method::GET, path, None).await?)?)
     }
 
-    /// Takes the whole answer, and tells no more than its length in bytes: it is not the client that is measured.
+    /// Reads the response and returns its length. It is not parsed, to keep client overhead low.
     pub(super) async fn ask(
         &self,
         method: Method,
@@ -144,7 +144,7 @@ impl Server {
         }
     }
 
-    /// Most memory that it has held, all its processes together.
+    /// The sum of the peak memory of the server's processes.
     pub(super) fn memory_bytes(&self) -> anyhow::Result<u64> {
         let own = self.process.peak_rss_bytes()?;
         let mut list = Command::new("ps");

@@ -1,4 +1,4 @@
-//! Clients that write one thing after another, and what they saw.
+//! Closed-loop write clients and their measurements.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -14,16 +14,15 @@ const WARM_UP: Duration = Duration::from_millis(500);
 /// The number of the next write.
 static NEXT: AtomicU64 = AtomicU64::new(0);
 
-/// What the clients of one case saw.
+/// The measurements of one case.
 #[derive(Debug, Default)]
 pub(super) struct Measured {
     elapsed: Duration,
-    /// Of each call.
     latencies: Vec<Duration>,
 }
 
 impl Measured {
-    /// Takes in another round of the same case.
+    /// Merges another round of the same case.
     pub(super) fn add(&mut self, round: Self) {
         self.elapsed += round.elapsed;
         self.latencies.extend(round.latencies);
@@ -34,7 +33,7 @@ impl Measured {
         self.latencies.len() as f64 / self.elapsed.as_secs_f64()
     }
 
-    /// Writes per second, and the latencies of the middle call and of the slowest hundredth in milliseconds.
+    /// Writes per second, and the p50 and p99 latencies in milliseconds.
     pub(super) fn cells(&self) -> [String; 3] {
         let milliseconds = |share| format!("{:.2}", self.quantile(share).as_secs_f64() * 1e3);
         [format!("{:.0}", self.per_second()), milliseconds(0.5), milliseconds(0.99)]
@@ -54,8 +53,8 @@ pub(super) async fn connect(address: &str) -> anyhow::Result<Vec<Channel>> {
     Ok(futures::future::try_join_all(connections).await?)
 }
 
-/// Runs the clients of a case, each of which calls `write` with numbers of its own again and again. A write that fails ends
-/// the run.
+/// Runs the clients of a case, each of which calls `write` in a loop with unique numbers. A write
+/// that fails ends the run.
 pub(super) async fn run<F>(
     clients: usize,
     channels: &[Channel],

@@ -26,19 +26,19 @@ const SUBJECTS: u64 = 10_000;
 
 /// Members that run until this is dropped.
 struct Cluster {
-    /// Connections to the one that leads.
+    /// Connections to the leader.
     leader: Vec<Channel>,
     _running: Vec<Child>,
     _dir: TempDir,
 }
 
-/// What is measured.
+/// Options of the ledger benchmark.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// Sizes of cluster.
     #[arg(long, value_delimiter = ',', default_value = "1,3")]
     members: Vec<usize>,
-    /// Numbers of clients, each with one write under way.
+    /// Numbers of clients, each with one write in flight.
     #[arg(long, value_delimiter = ',', num_args = 0.., default_value = "1,16,128,1024")]
     clients: Vec<usize>,
     /// Seconds that each round is measured, after half a second of warming up.

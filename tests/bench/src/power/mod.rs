@@ -1,7 +1,8 @@
-//! Real machines by the thousand: BMCs that serve Redfish, simulated in this process, and a conductor that asks them.
+//! One conductor with thousands of Redfish BMCs, simulated in this process.
 //!
-//! First it keeps the recorded power of a whole data centre true, which must take no more than a core; then it deploys a
-//! thousand machines at once through BMCs that fail now and then. There is no peer: the figures stand against bounds.
+//! It first syncs the power state of a whole data centre, which must take at most one core. It then
+//! deploys a thousand machines at once through BMCs with random faults. There is no peer: the
+//! figures are compared with fixed bounds.
 
 mod sync;
 
@@ -22,31 +23,31 @@ use crate::fleet::{IMAGE_BYTES, for_all, make_image, name};
 use crate::machines::{self, Machines};
 use crate::report::Report;
 
-/// How many machines there are, and what goes wrong.
+/// Options of the power benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// Machines whose power is watched; 0 leaves that out.
+    /// Machines whose power state is synced; 0 skips this case.
     #[arg(long, default_value_t = 10_000)]
     watched: usize,
-    /// Each of them is looked at once in that time.
+    /// Power sync interval.
     #[arg(long, default_value_t = 60)]
     interval_seconds: u32,
-    /// How many such times are measured, after two that are not.
+    /// Number of measured intervals, after two for warm-up.
     #[arg(long, default_value_t = 3)]
     intervals: u32,
-    /// How long a BMC takes for an answer.
+    /// Response time of each BMC.
     #[arg(long, default_value_t = 200)]
     latency_milliseconds: u64,
-    /// Machines that are deployed at once; 0 leaves that out.
+    /// Machines that are deployed at once; 0 skips this case.
     #[arg(long, default_value_t = 1_000)]
     deployed: usize,
-    /// Requests to their BMCs that go wrong, of a hundred.
+    /// Percentage of BMC requests that fail during deployments.
     #[arg(long, default_value_t = 5)]
     faults: u8,
 }
 
-/// What a BMC does now and then, and what another attempt gets over.
-const PASSING: &[Mishap] = &[
+/// Transient BMC faults that a retry overcomes.
+const TRANSIENT_FAULTS: &[Mishap] = &[
     Mishap::Late(Duration::from_secs(5)),
     Mishap::Unavailable,
     Mishap::LostSession,
@@ -54,7 +55,8 @@ const PASSING: &[Mishap] = &[
     Mishap::MissingPower,
 ];
 
-/// How long a thousand deployments may take when orders get lost: each lost one costs a minute.
+/// How long a thousand deployments may take when power requests get lost: each lost one costs a
+/// minute.
 const DEPLOYED_LIMIT: Duration = Duration::from_secs(1200);
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
@@ -69,7 +71,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A cluster with one conductor. `config` is more of its configuration.
+/// A cluster with one conductor. `config` is additional configuration.
 async fn cluster(config: String, machines: usize) -> anyhow::Result<Cluster> {
     let options = Options {
         members: 1,
@@ -100,7 +102,7 @@ async fn enrol(client: &Client, number: usize, bmc: &RedfishBmc) -> anyhow::Resu
         spec: Some(NodeSpec {
             driver: "redfish".to_owned(),
             driver_info: Some(driver_info),
-            // A conductor cleans few machines at once; it is deployments that are measured.
+            // Skip cleaning, which has low concurrency and is not the subject here.
             automated_clean: Some(false),
             ..NodeSpec::default()
         }),
@@ -119,7 +121,7 @@ async fn deploy(report: &mut Report, count: usize, faults: u8) -> anyhow::Result
         bmc.take(Shape::ALL[number % Shape::ALL.len()]);
         let mut service = bmc.service();
         service.has_login = true;
-        service.mishaps = Some(Mishaps::new(faults, PASSING, number as u64));
+        service.mishaps = Some(Mishaps::new(faults, TRANSIENT_FAULTS, number as u64));
     }
     let config = "[power_sync]\ninterval_seconds = 30\n";
     let cluster = cluster(config.to_owned(), count).await?;
@@ -166,7 +168,7 @@ async fn deploy(report: &mut Report, count: usize, faults: u8) -> anyhow::Result
     Ok(())
 }
 
-/// Waits until each node is in a state or has failed, which none may have.
+/// Waits until every node is in `state` or has failed, and returns an error if any has failed.
 async fn settled(client: &Client, count: usize, state: &str) -> anyhow::Result<()> {
     let is_over = |reached: &str| reached == state || reached.ends_with("failed");
     let states = wait_for(&format!("{count} nodes {state}"), DEPLOYED_LIMIT, async || {

@@ -1,4 +1,4 @@
-//! A data centre at rest: what it costs to know the power of each machine.
+//! The cost of power state sync in an idle data centre.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::{Arguments, cluster, manage};
 use crate::report::{Report, mebibytes};
 
-/// A look may be that late and still count as in time.
+/// The tolerance for a late poll.
 const LATE_MAX: Duration = Duration::from_secs(1);
 
 pub(super) async fn measure(report: &mut Report, arguments: &Arguments) -> anyhow::Result<()> {
@@ -29,7 +29,7 @@ pub(super) async fn measure(report: &mut Report, arguments: &Arguments) -> anyho
         bmc.service().latency = latency;
     }
     let interval = Duration::from_secs(interval_seconds.into());
-    // The round in which they were enrolled, and a whole one.
+    // Skip the enrolment round and one full round.
     sleep(2 * interval).await;
 
     for bmc in simulator.bmcs() {
@@ -68,7 +68,7 @@ pub(super) async fn measure(report: &mut Report, arguments: &Arguments) -> anyho
     switch_by_hand(report, &cluster, &simulator, interval).await
 }
 
-/// Somebody switches a rack on: how long until it is recorded.
+/// Measures how long an out-of-band power-on of a rack takes to be recorded.
 async fn switch_by_hand(
     report: &mut Report,
     cluster: &bessemer_testkit::Cluster,
@@ -100,7 +100,7 @@ async fn switch_by_hand(
     Ok(())
 }
 
-/// What a process has used.
+/// A process's resource usage.
 struct Usage {
     processor: Duration,
     rss: u64,

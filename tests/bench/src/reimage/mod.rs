@@ -1,4 +1,4 @@
-//! From one version of a system's image to the next: how much of it a machine that has the one is sent for the other.
+//! The bytes transferred when a machine is reimaged with the next version of its image.
 //!
 //! The peer is a machine with an empty disk. Bytes are counted, and the files are generated, so the figures do not depend on the host.
 
@@ -17,7 +17,7 @@ use crate::disk::{self, FILE_SYSTEM_OFFSET_MIB};
 use crate::report::{Report, mebibytes};
 use crate::run;
 
-/// The bar: a quarter of what an empty disk is sent.
+/// The target: a quarter of the bytes sent for an empty disk.
 const BOUND: f64 = 0.25;
 
 /// How large the image is, and how much of it changes.
@@ -54,7 +54,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The image of a system whose package manager has put the changed files in the places of the old ones.
+/// The image after an in-place package upgrade.
 fn upgrade(
     version: &Path,
     stage: &Path,
@@ -74,7 +74,8 @@ fn upgrade(
     Ok(upgraded.to_owned())
 }
 
-/// Deploys images to a new machine, one after the other. Answers how many bytes the last one took on the wire.
+/// Deploys images to a new machine, one after the other. Returns how many bytes the last one took
+/// on the wire.
 async fn deploy(cluster: &Cluster, name: &str, images: &[&PathBuf]) -> anyhow::Result<u64> {
     let largest = images.iter().map(|image| fs::metadata(image).map(|it| it.len()));
     let disk_bytes = largest.collect::<Result<Vec<_>, _>>()?.into_iter().max();
