@@ -1,4 +1,4 @@
-//! What a machine says on its serial port.
+//! A machine's serial console output.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,7 +13,7 @@ const LAST_LINES: usize = 25;
 #[derive(Debug)]
 pub(crate) struct Console {
     file: PathBuf,
-    /// What was said before is of no interest.
+    /// Output before this offset is ignored.
     from: usize,
 }
 
@@ -26,7 +26,7 @@ impl Console {
         &self.file
     }
 
-    /// Forgets what was said so far.
+    /// Ignores all output so far.
     pub(crate) fn forget(&mut self) {
         self.from = self.all().len();
     }

@@ -14,9 +14,9 @@ const DISK_BYTES: u64 = 1 << 30;
 /// How a machine is connected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Link {
-    /// By QEMU, which reaches what this computer reaches and answers DHCP itself.
+    /// QEMU's user-mode network, with NAT and built-in DHCP.
     User,
-    /// To the bridge, where a DHCP server of ours answers.
+    /// The test's bridge, with our DHCP server.
     Bridge,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Domain {
 }
 
 impl Domain {
-    /// A machine with so many disks and its files in `directory`; nobody knows of it yet.
+    /// Creates a machine's disks in `directory`, without defining it in libvirt.
     pub(crate) fn new(
         name: &str,
         link: Link,
@@ -75,7 +75,7 @@ impl Domain {
         Ok(Self { nvme: Some(drive), ..self })
     }
 
-    /// As libvirt wants it described.
+    /// The libvirt domain XML.
     pub(crate) fn xml(&self, directory: &Path) -> String {
         let interface = match self.link {
             Link::User => "<interface type='user'>".to_owned(),
@@ -86,7 +86,7 @@ impl Domain {
                 .replace("@DISK@", &disk.display().to_string())
                 .replace("@LETTER@", &letter.to_string())
         });
-        // Of a kind that libvirt does not know.
+        // libvirt does not support emulated NVMe drives.
         let nvme = self.nvme.as_ref().map(|drive| {
             include_str!("nvme.xml")
                 .replace("@DISK@", &drive.display().to_string())

@@ -1,5 +1,4 @@
-//! The machine room: libvirt with configuration and directories of its own, and sushy-tools, which is the BMC of every
-//! machine that libvirt defines.
+//! A private libvirt instance, with sushy-tools as the BMC of each of its machines.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -109,7 +108,7 @@ impl Lab {
         listening("the BMCs", self.bmcs_at).await.with_context(|| self.last_words())
     }
 
-    /// Puts a machine into the room, switched off.
+    /// Defines a powered-off machine.
     pub(crate) fn install(&mut self, domain: &Domain) -> anyhow::Result<()> {
         let path = self.directory.join(format!("{}.xml", domain.name));
         std::fs::write(&path, domain.xml(&self.directory))?;
@@ -141,11 +140,12 @@ impl Lab {
 }
 
 impl Drop for Lab {
-    /// The machines' processes are nobody's children; the BMCs must not switch them on again meanwhile.
+    /// QEMU processes are detached, so destroy them explicitly. Stop the BMCs first, which could
+    /// restart them.
     fn drop(&mut self) {
         self.bmcs = None;
         for domain in &self.domains {
-            // One that is off cannot be destroyed.
+            // Fails for a machine that is already off.
             self.virsh(&["destroy", domain]).ok();
         }
     }

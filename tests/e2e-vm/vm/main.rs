@@ -1,7 +1,8 @@
-//! Virtual machines with empty disks, BMCs that speak Redfish, and a real cluster: what a data centre does, on one computer.
+//! Virtual machines with empty disks, BMCs that speak Redfish, and a real cluster, all on one
+//! computer.
 //!
-//! Everything is set up once. The scenarios run one after the other, since a machine with an emulated processor takes a
-//! core; each says how long it took.
+//! Everything is set up once. The scenarios run one after the other, since a machine with an
+//! emulated processor takes a core; each reports its duration.
 
 mod console;
 mod domain;
@@ -19,7 +20,7 @@ use clap::Parser;
 use crate::scenario::{ContainerArguments, Scenario};
 use crate::site::Site;
 
-/// What `run` passes on.
+/// Runs end-to-end scenarios on virtual machines.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// Only these scenarios.
@@ -28,10 +29,10 @@ struct Arguments {
     /// Leaves out this scenario.
     #[arg(long, value_enum, value_name = "SCENARIO")]
     skip: Vec<Scenario>,
-    /// Another agent than the one that was built with the tests, such as a smaller one.
+    /// Agent binary to use instead of the one built with the tests, such as a smaller one.
     #[arg(long, value_name = "PATH", default_value_os_t = binary("bessemer-agent"))]
     agent: PathBuf,
-    /// The program of sushy-tools.
+    /// Path of the sushy-tools emulator.
     #[arg(long, value_name = "PATH")]
     sushy_emulator: PathBuf,
     /// Debian package of the ramdisk's kernel. The default has few drivers and starts faster.
@@ -49,7 +50,6 @@ impl Arguments {
     }
 }
 
-/// A scenario may take that long.
 const SCENARIO_LIMIT: Duration = Duration::from_secs(90);
 
 fn main() -> anyhow::Result<()> {
@@ -61,7 +61,7 @@ fn main() -> anyhow::Result<()> {
 async fn until_interrupted(arguments: Arguments) -> anyhow::Result<()> {
     tokio::select! {
         outcome = run(&arguments) => outcome,
-        // What was started ends with the site.
+        // Dropping the site stops its processes.
         interrupted = tokio::signal::ctrl_c() => {
             interrupted?;
             anyhow::bail!("interrupted")

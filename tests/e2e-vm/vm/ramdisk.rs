@@ -1,4 +1,4 @@
-//! What the machines boot: the deploy ramdisk and an operating system's image, built by their scripts.
+//! Builds the deploy ramdisk and the operating system images.
 
 use std::os::unix::process::parent_id;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ pub(crate) fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// Builds the deploy ramdisk in `directory`. Answers its ISO.
+/// Builds the deploy ramdisk in `directory`. Returns its ISO.
 pub(crate) async fn build_ramdisk(
     directory: &Path,
     arguments: &Arguments,
@@ -75,7 +75,7 @@ pub(crate) async fn push_container(directory: &Path, reference: &str) -> anyhow:
     Ok(std::fs::remove_dir_all(directory)?)
 }
 
-/// Where the content of a Debian package is.
+/// Fetches a Debian package and returns the directory of its content.
 pub(crate) async fn package(name: &str) -> anyhow::Result<PathBuf> {
     let mut command = script("deploy/ramdisk/fetch");
     command.arg(name).arg(cache());

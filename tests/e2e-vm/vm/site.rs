@@ -1,4 +1,4 @@
-//! Everything that the scenarios share: a cluster, a machine room, the ramdisk, an operating system.
+//! Everything that the scenarios share: a cluster, a libvirt lab, the ramdisk, an operating system.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ pub(crate) struct Site {
     /// The operating system, where the image cache may read it, and its SHA-256.
     pub(crate) image: PathBuf,
     pub(crate) image_digest: String,
-    /// Serves what the cluster's directory has to BMCs and machines.
+    /// Serves the cluster's directory to BMCs and machines.
     web: Process,
     web_url: String,
     // Last: it removes the directory in which all the others have their files.
@@ -47,7 +47,7 @@ impl Site {
         };
         let cluster = Cluster::start(&options).await?;
         let home = cluster.home().to_owned();
-        // The test's own among the cluster's hosts.
+        // The test's own address on the cluster's network.
         let address = cluster.caches[0].proxy.address().ip();
         let (files, lab) = (home.join("ramdisk"), home.join("lab"));
         let (iso, image, mut lab) = tokio::try_join!(
@@ -81,7 +81,8 @@ impl Site {
         format!("{}/{name}", self.web_url)
     }
 
-    /// Has every conductor serve the ramdisk. Its members' addresses are in it, so it was made after they were started.
+    /// Configures every conductor to serve the ramdisk. It embeds the members' addresses, so it is
+    /// built after they start.
     pub(crate) async fn serve_ramdisk(&mut self) -> anyhow::Result<()> {
         let (home, directory) = (self.cluster.home().to_owned(), self.iso.parent());
         let directory = directory.context("the ISO is in a directory")?.display();

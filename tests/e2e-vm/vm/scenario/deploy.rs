@@ -1,4 +1,5 @@
-//! From an empty disk to a system that says its host name and key on the console, and back to an empty disk.
+//! From an empty disk to a system that prints its host name and key on the console, and back to an
+//! empty disk.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -44,14 +45,14 @@ pub(crate) async fn run(site: &mut Site) -> anyhow::Result<()> {
     has_no_partition_table(&site.machine.disks[0])
 }
 
-/// Deploys the operating system, and waits until it says its name.
+/// Deploys the operating system, and waits until it prints its host name.
 pub(super) async fn deployed(site: &Site, machine: &Domain, host_name: &str) -> anyhow::Result<()> {
     site.cluster.deploy(&machine.name, deployment(site, machine, host_name)).await?;
     site.cluster.until_state(&machine.name, "active").await?;
     says_its_name(machine, host_name).await
 }
 
-/// Enrols the machine and has its agent say what it is made of.
+/// Enrols and inspects the machine.
 async fn inspected(site: &Site, machine: &Domain) -> anyhow::Result<()> {
     manageable(site, machine, NodeSpec::default()).await?;
     site.cluster.client.inspect_node(verb(&machine.name)).await?;
@@ -62,7 +63,7 @@ async fn inspected(site: &Site, machine: &Domain) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Has the machine cleaned, unless it is `available`; enrols it before, if that was not done yet.
+/// Makes the machine `available`, enrolling and cleaning it as needed.
 pub(super) async fn available(site: &Site, machine: &Domain) -> anyhow::Result<()> {
     match site.cluster.node(&machine.name).await {
         Ok(node) if node.status.as_ref().is_some_and(|it| it.provision_state == "available") => {
@@ -102,7 +103,7 @@ pub(super) async fn in_memory_then_on_disk(
     deployed(site, machine, host_name).await
 }
 
-/// Enrols the machine. What leads to it is added to `spec`.
+/// Enrols the machine, adding its connection details to `spec`.
 pub(super) async fn manageable(
     site: &Site,
     machine: &Domain,
@@ -153,14 +154,14 @@ fn nested(fields: Struct) -> prost_types::Value {
     prost_types::Value { kind: Some(Kind::StructValue(fields)) }
 }
 
-/// What was deployed runs, and has read its config drive.
+/// Checks that the deployed system runs and has read its config drive.
 pub(super) async fn says_its_name(machine: &Domain, host_name: &str) -> anyhow::Result<()> {
     let words = ["DEPLOYED-SYSTEM", &format!("host {host_name} "), &format!("key {OWNERS_KEY}")];
     machine.console.line(&words, BOOT_LIMIT).await?;
     Ok(())
 }
 
-/// Has the agent write a file to the image's EFI system partition.
+/// A step that writes a file to the image's EFI system partition.
 fn inject_file() -> RequestedStep {
     let file = json!({"path": "/EFI/rack", "content": "cmFjazE="});
     RequestedStep {
@@ -182,7 +183,7 @@ fn has_injected_file(disk: &Path) -> anyhow::Result<()> {
 
 /// The image's GPT reaches to the end of the disk, and has the named partition and the config drive in it.
 pub(super) fn has_valid_partition_table(disk: &Path, partition: &str) -> anyhow::Result<()> {
-    // Debian keeps it out of an ordinary path.
+    // Debian's default `PATH` lacks /usr/sbin.
     let output = Command::new("/usr/sbin/sgdisk").args(["--verify", "--print"]).arg(disk).output();
     let output = output.context("cannot start sgdisk; run installs it")?;
     let said = String::from_utf8_lossy(&output.stdout);

@@ -13,7 +13,7 @@ use crate::domain::{Domain, Link};
 use crate::ramdisk::{package, repository};
 use crate::site::{FILES_PORT, Site};
 
-/// What the shipped configuration says, and what it is here. Its lines for IPv6 are advice, which is followed.
+/// Substitutions that adapt the shipped configuration to this network and enable its IPv6 lines.
 const ADDRESSES: [(&str, &str); 3] = [
     ("10.0.7.", "10.231.0."),
     ("#   enable-ra", "enable-ra"),

@@ -1,4 +1,4 @@
-//! What is shown, one subject per file.
+//! The scenarios, one per file.
 
 mod bios;
 mod bootc;
@@ -18,21 +18,22 @@ use crate::Arguments;
 use crate::site::Site;
 pub(crate) use bootc::ContainerArguments;
 
-/// An emulated processor takes seconds through firmware and the start of a kernel, on a busy computer many.
+/// Booting an emulated processor is slow, especially on a busy computer.
 const BOOT_LIMIT: Duration = Duration::from_secs(90);
 
-/// Something to be shown.
+/// An end-to-end scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
     /// The ISO boots by BIOS and by UEFI, and its agent reaches the API.
     Firmware,
-    /// From an empty disk to a system that says its name, and back.
+    /// Deploys to an empty disk, boots the system, and undeploys.
     Deploy,
     /// The conductor dies in the middle of the image's write.
     Takeover,
     /// As `deploy`, with everything from the network: iPXE by DHCP and TFTP, and a boot script of a conductor's.
     Ipxe,
-    /// A network without DHCP: the machine runs from an ISO, then its BMC shows it the deploy ISO with its address in it.
+    /// A network without DHCP: the machine runs from an ISO, then its BMC inserts a deploy ISO with
+    /// a static address.
     NoDhcp,
     /// Two disks, one of which was encrypted, become a mirror, get the system, boot it, and are two disks again.
     Raid,

@@ -1,5 +1,5 @@
-//! A machine in a network where nobody gives it an address. First it runs from an ISO; then its BMC shows it the deploy ISO with
-//! its network in it, and it gets an operating system.
+//! A network without DHCP. The machine first runs from an ISO, and is then deployed from a deploy
+//! ISO that contains its network configuration.
 
 use anyhow::Context;
 use bessemer_proto::v1::{DeploymentSpec, NodeSpec};
@@ -10,7 +10,7 @@ use super::object;
 use crate::domain::{Domain, Link};
 use crate::site::Site;
 
-/// In the bridge's network, and nobody else's.
+/// An unused address on the bridge's network.
 const ADDRESS: &str = "10.231.0.200/24";
 
 pub(crate) async fn run(site: &mut Site) -> anyhow::Result<()> {

@@ -1,5 +1,5 @@
-//! Software RAID and an NVMe drive that erases itself, with the kernel that the ramdisk has: no other test can, for its host may
-//! have neither.
+//! Software RAID and NVMe secure erase on the ramdisk's kernel. Other tests cannot cover these,
+//! because their host may support neither.
 
 use std::fs::File;
 use std::io::Read;
@@ -17,7 +17,7 @@ use super::object;
 use crate::domain::{Domain, Link};
 use crate::site::Site;
 
-/// As much as the system's image has, which is the same on both disks.
+/// The image's size. This prefix is identical on both disks.
 const IMAGE_BYTES: usize = 40 << 20;
 
 pub(crate) async fn run(site: &mut Site) -> anyhow::Result<()> {
@@ -122,7 +122,7 @@ async fn clean(
     Ok(())
 }
 
-/// Leaves the disk as a tenant might who has encrypted all of it.
+/// Encrypts the whole disk, as a tenant might.
 fn encrypt(disk: &Path) -> anyhow::Result<()> {
     let mut command = Command::new("/usr/sbin/cryptsetup");
     command.args(["luksFormat", "--type=luks2", "--batch-mode", "--pbkdf=pbkdf2"]);

@@ -31,7 +31,7 @@ pub(crate) async fn run(site: &mut Site) -> anyhow::Result<()> {
         "{before:?} is now {after:?}"
     );
     let events = site.cluster.events(&node).await?;
-    // Those of the deployment at hand.
+    // Consider only the events of the current deployment.
     let begun = events.iter().rposition(|event| event.r#type == "node.deployment_requested");
     let begun = begun.context("no deployment in the node's history")?;
     let written = events[begun..].iter().filter(|event| {
