@@ -87,7 +87,7 @@ pub enum Refused {
         "it has {count} layers ({media_types}), as images of containers have; a disk image has one, and a container needs deploy_interface `bootc`"
     )]
     SeveralLayers { count: usize, media_types: String },
-    #[error("it stands for {count} images; name one by its digest, as in …@sha256:…: {images}")]
+    #[error("it matches {count} images; name one by its digest, as in …@sha256:…: {images}")]
     SeveralImages { count: usize, images: String },
     #[error(
         "it has images for several architectures; select one (a node's properties.cpu_arch, or `architecture` of the \

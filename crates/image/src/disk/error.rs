@@ -21,7 +21,9 @@ pub enum DiskFault {
     NoMark,
     #[error("has version {version}; {readable} can be read")]
     Version { version: u32, readable: &'static str },
-    #[error("is of the kind `{kind}`; {readable} can be read, so convert it with `qemu-img`")]
+    #[error(
+        "has the unsupported type `{kind}`; {readable} can be read, so convert it with `qemu-img`"
+    )]
     Kind { kind: String, readable: &'static str },
     #[error("has a backing file (`{name}`); flatten it with `qemu-img convert`")]
     BackingFile { name: String },

@@ -129,7 +129,7 @@ impl Unpacking {
         };
         let short = |unpacked_bytes: usize, needed_bytes: usize| match unpacked_bytes {
             enough if enough >= needed_bytes => Ok(()),
-            _ => Err(failed(format!("{unpacked_bytes} bytes where it has {needed_bytes}"))),
+            _ => Err(failed(format!("{unpacked_bytes} bytes, expected {needed_bytes}"))),
         };
         if into.len() == block_bytes {
             let unpacked_bytes = unpacker.unpack(&self.stored, into).map_err(failed)?;

@@ -117,7 +117,7 @@ pub enum InvalidManifest {
     WrongChunkSize { found_bytes: u32 },
     #[error("manifest describes {raw_bytes} raw bytes, the limit is {MAX_RAW_BYTES}")]
     TooLarge { raw_bytes: u64 },
-    #[error("manifest lists {found} chunks where {raw_bytes} raw bytes make {expected}")]
+    #[error("manifest lists {found} chunks, but {raw_bytes} raw bytes require {expected}")]
     WrongChunkCount { found: u64, expected: u64, raw_bytes: u64 },
     #[error(
         "manifest is {found_bytes} bytes long where its {chunk_count} chunks need {expected_bytes}"

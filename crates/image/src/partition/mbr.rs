@@ -40,7 +40,7 @@ pub enum CannotAdd {
     #[error("all 4 primary entries of the MBR are taken")]
     NoFreeEntry,
     /// The partition is beyond the range of an entry's 32-bit fields.
-    #[error("partition would end at sector {end_sector}, an MBR reaches {ADDRESSABLE_SECTORS}")]
+    #[error("partition would end at sector {end_sector}, the MBR limit is {ADDRESSABLE_SECTORS}")]
     Unaddressable {
         /// The exclusive end.
         end_sector: u64,

@@ -64,7 +64,7 @@ pub enum WritePackError<E: std::error::Error + 'static> {
     Encode { index: ChunkIndex, source: EncodeFailed },
     #[error("write the pack at byte {offset_bytes}")]
     Write { offset_bytes: u64, source: io::Error },
-    #[error("describe the pack")]
+    #[error("build the manifest")]
     Manifest { source: InvalidManifest },
     #[error("the thread that worked on chunk {index} died")]
     WorkerDied { index: ChunkIndex },
