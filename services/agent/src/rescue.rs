@@ -37,8 +37,9 @@ pub(crate) async fn admit(
     let printed = machine.state_dir().join("rescue-message");
     // Use a new file: processes of an earlier run still write to the old one.
     std::fs::remove_file(&printed).ok();
-    let output = File::create(&printed)
-        .map_err(|error| failed(format!("cannot print to {}: {error}", printed.display())))?;
+    let output = File::create(&printed).map_err(|error| {
+        failed(format!("cannot write its output to {}: {error}", printed.display()))
+    })?;
     let mut command = Command::new(program);
     command.arg(&hash).stdin(Stdio::null()).stdout(output).kill_on_drop(true);
     if task.network_changes {

@@ -65,7 +65,7 @@ impl Programs {
         programs.add_directory(image, "", 0)?;
         programs.fallback = removable_loader(&programs.files).ok_or_else(|| {
             let reason = format!(
-                "its {EFI_DIRECTORY} has neither EFI/BOOT/BOOT*.EFI nor a loader known by its name ({}*.efi)",
+                "its {EFI_DIRECTORY} has neither EFI/BOOT/BOOT*.EFI nor a known loader ({}*.efi)",
                 LOADERS.join("*.efi, ")
             );
             TaskError::NoBootLoader { reason }
@@ -174,7 +174,7 @@ pub(crate) fn check_readable(file_system: Option<&str>) -> Result<(), TaskError>
             "its file system is {name}, and {EFI_DIRECTORY} can only be read from ext2, ext3 and \
              ext4"
         ),
-        None => "it holds no file system known here".to_owned(),
+        None => "it has no recognised file system".to_owned(),
     };
     Err(TaskError::NoBootLoader { reason })
 }

@@ -88,7 +88,11 @@ fn enter(
     };
     let Err(source) = entries.iter().rev().try_for_each(|it| variables.put_first(it).map(drop))
     else {
-        tracing::info!(label = loader.label, loader = loader.path, "firmware starts it first");
+        tracing::info!(
+            label = loader.label,
+            loader = loader.path,
+            "boot entry placed first in the boot order"
+        );
         return Ok(None);
     };
     let ordered = variables.in_order().unwrap_or_default();
@@ -150,7 +154,7 @@ fn esp_to_copy(array: &OpenDisk, table: Option<&Table>) -> Result<Option<Esp>, T
         .ok_or_else(|| unbootable("the image has no EFI system partition"))?;
     if esp.extent.size_bytes > room {
         return Err(unbootable(
-            "the image's EFI system partition is larger than the 1 GiB that they have for it",
+            "the image's EFI system partition is larger than the 1 GiB reserved for it",
         ));
     }
     Ok(Some(esp))

@@ -133,7 +133,7 @@ impl Installer<'_> {
         if ended.is_err()
             && let Err(error) = self.podman.remove().await
         {
-            tracing::warn!(%error, "the container is left behind");
+            tracing::warn!(%error, "cannot remove the container");
         }
         ended
     }

@@ -141,7 +141,7 @@ impl<'a> Podman<'a> {
         };
         let ended = process.finish(Vec::new(), LIMIT, self.stop, push_line).await;
         let failed = |how: String| TaskError::ContainerFailed {
-            message: format!("{what} {how}; it printed last:\n{}", log.text()),
+            message: format!("{what} {how}; last output:\n{}", log.text()),
         };
         match ended {
             Ok((status, _)) if status.success() => Ok(()),

@@ -142,7 +142,7 @@ fn fill_with_fat(part: &OpenDisk, iso: &[u8]) -> Result<(), TaskError> {
             .try_for_each(|(path, content)| volume.write(path, |target| target.write_all(content)))
     };
     copy().map_err(|source| FileSystemError {
-        action: "copy the config drive's documents",
+        action: "copy the config drive's files",
         device: part.name(),
         source,
     })?;

@@ -76,10 +76,14 @@ impl DiskView<'_> {
             |reason: &dyn std::error::Error| self.no_room(drive_bytes, &reason.to_string());
         // A logical partition follows a record of its own.
         let gap = if matches!(&table, Table::Mbr(mbr) if mbr.is_full()) { RECORD_BYTES } else { 0 };
-        let place =
-            table.place_at_end(self.geometry, MAX_SIZE_BYTES + gap, drive_bytes + gap).ok_or_else(
-                || self.no_room(drive_bytes, "too little is free behind its last partition"),
-            )?;
+        let place = table
+            .place_at_end(self.geometry, MAX_SIZE_BYTES + gap, drive_bytes + gap)
+            .ok_or_else(|| {
+                self.no_room(
+                    drive_bytes,
+                    "there is not enough free space behind its last partition",
+                )
+            })?;
         let extent =
             Extent { offset_bytes: place.offset_bytes + gap, size_bytes: place.size_bytes - gap };
         let table = match table {

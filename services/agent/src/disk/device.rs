@@ -161,7 +161,7 @@ impl OpenDisk {
         match self.read_at(bytes, offset_bytes) {
             Ok(()) => true,
             Err(error) => {
-                tracing::warn!(error = chain(&error), "going on without it");
+                tracing::warn!(error = chain(&error), "ignoring a read error");
                 false
             }
         }

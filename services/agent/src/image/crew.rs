@@ -135,7 +135,7 @@ impl WriterPool {
 }
 
 fn gone(why: &str) -> TaskError {
-    TaskError::Internal { message: format!("a writing thread is gone: {why}") }
+    TaskError::Internal { message: format!("a writer thread exited: {why}") }
 }
 
 /// The next job. The lock is held while waiting, by one thread, and not while working.
@@ -157,8 +157,9 @@ impl Worker {
         manifest: Arc<Manifest>,
         meter: Arc<Meter>,
     ) -> Result<Self, TaskError> {
-        let decoder = ChunkDecoder::new()
-            .map_err(|error| TaskError::Internal { message: format!("no decoder: {error}") })?;
+        let decoder = ChunkDecoder::new().map_err(|error| TaskError::Internal {
+            message: format!("cannot create a decoder: {error}"),
+        })?;
         Ok(Self { disk, manifest, meter, decoder, raw: AlignedBuffer::new(CHUNK_BYTES) })
     }
 

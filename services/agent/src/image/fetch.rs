@@ -93,7 +93,7 @@ impl Fetch {
                 () = urls_changed(&mut self.urls) => self.add_servers(),
                 Some(ended) = self.fetching.join_next() => {
                     let error = ended.unwrap_or_else(|abnormal| TaskError::Internal {
-                        message: format!("fetching ended: {abnormal}"),
+                        message: format!("a download task failed: {abnormal}"),
                     });
                     tracing::warn!(%error, left = self.fetching.len(), "server abandoned");
                     let is_its_own = matches!(

@@ -204,7 +204,11 @@ async fn without_tables(
     if outcome.is_err()
         && let Err(error) = wipe().await
     {
-        tracing::error!(disk = target.device(), error = chain(&error), "tables may be left");
+        tracing::error!(
+            disk = target.device(),
+            error = chain(&error),
+            "cannot wipe the partition tables"
+        );
     }
     outcome
 }

@@ -123,8 +123,9 @@ pub(super) async fn fetch_chunk(
     index: ChunkIndex,
 ) -> Result<AlignedBuffer, TaskError> {
     let Some(chunk) = manifest.chunk(index) else { return Ok(AlignedBuffer::new(0)) };
-    let mut decoder = ChunkDecoder::new()
-        .map_err(|error| TaskError::Internal { message: format!("no decoder: {error}") })?;
+    let mut decoder = ChunkDecoder::new().map_err(|error| TaskError::Internal {
+        message: format!("cannot create a decoder: {error}"),
+    })?;
     let start = chunk.frame_offset_bytes;
     let range = start..start + chunk.frame_bytes as u64;
     let check = |frame: Vec<u8>, url: &str, times| {

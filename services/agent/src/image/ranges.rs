@@ -58,7 +58,7 @@ pub(super) async fn survey(
         let is_whole = unless_stopped(stop, pass_all(download, &blocks, meter)).await;
         drop(blocks);
         let hashed = hashing.await.unwrap_or_else(|error| {
-            Err(TaskError::Internal { message: format!("a thread is gone: {error}") })
+            Err(TaskError::Internal { message: format!("a worker thread failed: {error}") })
         });
         if is_whole? {
             let (digest, hashes) = hashed?;
@@ -189,7 +189,7 @@ impl RangedImage {
             return Ok(body);
         }
         let message =
-            "it does not serve ranges, or has another image now; use image_download_source `local`";
+            "it does not serve ranges, or the image has changed; use image_download_source `local`";
         Err(FetchError::Refused { message: message.to_owned() })
     }
 }

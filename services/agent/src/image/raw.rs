@@ -325,7 +325,7 @@ impl Stages {
         drop(self.parts);
         let (digest, held) = tokio::join!(self.hashing, self.writing);
         let abnormal = |error: tokio::task::JoinError| TaskError::Internal {
-            message: format!("a thread is gone: {error}"),
+            message: format!("a worker thread failed: {error}"),
         };
         // If both failed, the writer's error is the root cause.
         let held = held.map_err(abnormal)??;

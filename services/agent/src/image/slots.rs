@@ -33,7 +33,7 @@ impl Slots {
     /// Waits for a free slot.
     pub(super) async fn take(&self) -> Slot {
         let permit = Arc::clone(&self.free).acquire_owned().await;
-        self.slot(permit.expect("nobody closes it"))
+        self.slot(permit.expect("the semaphore is never closed"))
     }
 
     /// A slot, if one is free.

@@ -81,17 +81,19 @@ impl Request {
 
 /// Parses and validates one file entry.
 fn read(file: &Value) -> Result<InjectedFile, String> {
-    let written = Written::deserialize(file).map_err(|error| format!("is wrong: {error}"))?;
+    let written = Written::deserialize(file).map_err(|error| format!("is invalid: {error}"))?;
     let path = Path::new(written.path.trim_start_matches('/'));
     let is_file = path.components().all(|part| matches!(part, Component::Normal(_)))
         && !written.path.ends_with('/')
         && path.file_name().is_some();
     if !is_file {
-        return Err(format!("has path `{}`, which is not that of a file", written.path));
+        return Err(format!("has path `{}`, which is not a valid file path", written.path));
     }
     if written.partition.is_none() && path.components().count() == 1 {
         let path = &written.path;
-        return Err(format!("has path `{path}`, for which any partition may be meant: name one"));
+        return Err(format!(
+            "has path `{path}`, which does not identify a partition; set `partition`"
+        ));
     }
     Ok(InjectedFile {
         path: path.to_owned(),
@@ -167,10 +169,10 @@ mod tests {
     fn rejects_invalid_entry_with_its_position() {
         let cases = [
             (json!({"content": ""}), "missing field `path`"),
-            (json!({"path": "/etc/", "content": ""}), "not that of a file"),
-            (json!({"path": "/", "partition": 1, "content": ""}), "not that of a file"),
-            (json!({"path": "/etc/../motd", "content": ""}), "not that of a file"),
-            (json!({"path": "/motd", "content": ""}), "any partition may be meant"),
+            (json!({"path": "/etc/", "content": ""}), "not a valid file path"),
+            (json!({"path": "/", "partition": 1, "content": ""}), "not a valid file path"),
+            (json!({"path": "/etc/../motd", "content": ""}), "not a valid file path"),
+            (json!({"path": "/motd", "content": ""}), "does not identify a partition"),
             (json!({"path": "/etc/motd"}), "neither `content` nor `deleted`"),
             (json!({"path": "/etc/motd", "content": "", "deleted": true}), "both `content`"),
             (json!({"path": "/etc/motd", "content": "plain text"}), "neither a URL nor base64"),

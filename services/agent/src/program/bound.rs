@@ -1,9 +1,6 @@
 //! Kills child processes with their parent. A `mke2fs` that outlived a killed agent would corrupt
 //! the next agent's writes.
-#![expect(
-    unsafe_code,
-    reason = "what a child does before it becomes the program has no safe wrapper"
-)]
+#![expect(unsafe_code, reason = "pre_exec has no safe wrapper")]
 
 use std::io;
 use std::os::unix::process::CommandExt;

@@ -55,7 +55,7 @@ pub(crate) fn create(
         delete(machine, resume)?;
     }
     if let Some(array) = own_arrays(machine)?.first() {
-        let reason = "exists already; dissolve it first, by clean step delete_configuration";
+        let reason = "exists already; delete it first with clean step delete_configuration";
         return Err(TaskError::invalid("array", &*array.device, reason));
     }
     let planned = machine.plan(Fate::AtRisk)?;
@@ -149,7 +149,7 @@ pub(crate) fn delete(machine: &Machine, resume: bool) -> Result<RaidReport, Task
         return Err(TaskError::Raid {
             action: "dissolve",
             device,
-            source: io::Error::other("the kernel still runs it"),
+            source: io::Error::other("it is still active"),
         });
     }
     Ok(RaidReport { arrays: arrays() })
@@ -258,7 +258,7 @@ fn make(
         // Its data begins beyond the part of its members that cleaning erases.
         return erase::erase_metadata_of(Path::new(device));
     }
-    let source = io::Error::other("the kernel does not run it");
+    let source = io::Error::other("it is not active");
     Err(TaskError::Raid { action: "make", device: device.to_owned(), source })
 }
 

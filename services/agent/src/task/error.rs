@@ -37,7 +37,7 @@ pub(crate) enum TaskError {
     NoEphemeral { disk: String, offset_bytes: u64, size_bytes: u64 },
     #[error("the image is {content}; deploy it with image_type `{image_type}`")]
     ImageType { content: String, image_type: &'static str },
-    #[error("the image brings no boot loader: {reason}")]
+    #[error("the image has no boot loader: {reason}")]
     NoBootLoader { reason: String },
     #[error(
         "the image is written, but the firmware accepts no boot entry for {loader}, and {consequence}"

@@ -98,7 +98,11 @@ impl Moved {
         let frame_bytes =
             |chunk| manifest.chunk(ChunkIndex(chunk)).map_or(0, |chunk| chunk.frame_bytes);
         let mut order = order::order(&index.parts(frame_bytes));
-        tracing::info!(missing = missing.len(), found = order.len(), "chunks are on the disk");
+        tracing::info!(
+            missing = missing.len(),
+            found = order.len(),
+            "found reusable blocks on the disk"
+        );
         order.reverse();
         Ok(Some(Self { disk: Arc::clone(disk), sources: Some(sources), index, order }))
     }

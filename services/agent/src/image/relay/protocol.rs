@@ -66,7 +66,10 @@ impl Credentials {
     pub(crate) fn generate() -> io::Result<Self> {
         let provider = default_provider();
         let mut token = [0; 32];
-        provider.secure_random.fill(&mut token).map_err(|_| io::Error::other("no random bytes"))?;
+        provider
+            .secure_random
+            .fill(&mut token)
+            .map_err(|_| io::Error::other("cannot generate random bytes"))?;
         let own = rcgen::generate_simple_self_signed([SERVER_NAME.to_owned()])
             .map_err(io::Error::other)?;
         let key = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
