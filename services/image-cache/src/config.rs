@@ -151,7 +151,8 @@ impl Config {
             reasons.push(format!("peers entry `{peer}` is not an http or https URL"));
         }
         if self.copies == 0 {
-            reasons.push("copies 0 is not at least 1, which is this cache's own".to_owned());
+            reasons
+                .push("copies 0 is invalid; the minimum is 1, which counts this cache".to_owned());
         }
         if let Some(text) = &self.advertised_url
             && !is_http(text)

@@ -99,7 +99,7 @@ enum HealError {
         "chunk {index} of the source, encoded again, differs from the original: the source or zstd changed"
     )]
     Different { index: u64 },
-    #[error("its source takes a pull secret, which only the next request for it brings")]
+    #[error("its source needs a pull secret, which is not stored; prepare the image again")]
     PullSecret,
     #[error("it is a file that is stored unchanged, which the next request fetches again")]
     Verbatim,

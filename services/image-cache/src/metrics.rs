@@ -116,14 +116,14 @@ pub(crate) fn monitor(shared: &Arc<Shared>, refused: &Refused) -> Monitor {
     let (limit, pinned) = (Gauge::<u64, AtomicU64>::default(), Gauge::<u64, AtomicU64>::default());
     let r = &mut registry;
     refused.register(r);
-    r.register("requests", "Requests for an image, by how they were answered", metrics.lookups);
-    r.register("preparations", "Preparations that ended, by how", metrics.preparations);
+    r.register("requests", "Requests for an image, by lookup result", metrics.lookups);
+    r.register("preparations", "Finished preparations, by result", metrics.preparations);
     r.register(
         "prepare_seconds",
-        "From a preparation's request to its end",
+        "Duration of a preparation, including queueing",
         metrics.prepare_seconds,
     );
-    r.register("preparations_waiting", "Preparations that wait for their turn", metrics.waiting);
+    r.register("preparations_waiting", "Queued preparations", metrics.waiting);
     r.register("preparations_running", "Preparations in progress", metrics.running);
     r.register("served_bytes", "Bytes sent to agents", metrics.served);
     r.register(
@@ -132,9 +132,9 @@ pub(crate) fn monitor(shared: &Arc<Shared>, refused: &Refused) -> Monitor {
         metrics.damaged,
     );
     r.register("images", "Prepared images", images.clone());
-    r.register("stored_bytes", "Bytes that prepared images take", stored.clone());
-    r.register("pinned_bytes", "Those of pinned images", pinned.clone());
-    r.register("limit_bytes", "Bytes that prepared images may take", limit.clone());
+    r.register("stored_bytes", "Total size of prepared images", stored.clone());
+    r.register("pinned_bytes", "Total size of pinned images", pinned.clone());
+    r.register("limit_bytes", "Size limit of prepared images", limit.clone());
     let (asked, told) = (Arc::clone(shared), Arc::clone(shared));
     Monitor {
         registry,

@@ -186,7 +186,11 @@ impl Replicas {
             }
             match peer.copy(entry, asked).await {
                 Ok(url) => {
-                    tracing::info!(image.id = entry.id, peer = peer.url, "peer has the image too");
+                    tracing::info!(
+                        image.id = entry.id,
+                        peer = peer.url,
+                        "image replicated to peer"
+                    );
                     urls.push(url);
                     self.note_holders(&entry.id, urls.clone());
                 }
@@ -249,7 +253,9 @@ impl Peer {
             let Some(Update::Image(image)) = message.update else { continue };
             if image.manifest_digest != entry.id {
                 let other = image.manifest_digest;
-                return Err(Status::aborted(format!("it has made {other} of the same source")));
+                return Err(Status::aborted(format!(
+                    "it prepared a different image, {other}, from the same source"
+                )));
             }
             return image
                 .urls
@@ -257,6 +263,6 @@ impl Peer {
                 .next()
                 .ok_or_else(|| Status::aborted("it reports no URL for the image"));
         }
-        Err(Status::aborted("it ended its answer without an image"))
+        Err(Status::aborted("its response ended without an image"))
     }
 }

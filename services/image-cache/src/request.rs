@@ -142,7 +142,7 @@ impl Request {
             Checksum::Digest(_) | Checksum::Listed(_)
                 if matches!(source, Source::Oci(_)) && !is_sha256(&checksum) =>
             {
-                let message = "an image in a registry is known by its sha256; give that or nothing";
+                let message = "an image in a registry is identified by its sha256; give that or omit the checksum";
                 return Err(PrepareError::ChecksumInvalid {
                     field: "image.checksum",
                     value: spec.checksum,
@@ -284,8 +284,8 @@ fn source(text: &str) -> Result<(Source, String), PrepareError> {
     let mut url = parse_url(text).map_err(|error| refused(format!("not a URL: {error}")))?;
     let file_name = last_segment(&url);
     if url.password().is_some() {
-        let message = "it holds a password, which would be kept; the cache's [[http.credentials]] \
-                       are the place for it";
+        let message = "it holds a password, which would be stored; put it in the cache's \
+                       [[http.credentials]]";
         // These cannot fail for a URL that has credentials.
         let _ = url.set_password(None);
         let _ = url.set_username("");
@@ -362,8 +362,7 @@ fn parse_checksum(field: &'static str, value: &str) -> Result<Checksum, PrepareE
         Ok(url) if url.password().is_some() => Err(PrepareError::ChecksumInvalid {
             field,
             value: url.host_str().unwrap_or_default().to_owned(),
-            message: "it holds a password; the cache's [[http.credentials]] are the place for it"
-                .to_owned(),
+            message: "it holds a password; put it in the cache's [[http.credentials]]".to_owned(),
         }),
         Ok(url) if matches!(url.scheme(), "http" | "https" | S3_SCHEME) => {
             Ok(Checksum::Listed(url))

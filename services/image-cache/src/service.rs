@@ -41,7 +41,7 @@ pub enum StartError {
     #[error(transparent)]
     Config(#[from] InvalidConfig),
     #[error(
-        "advertised_url is missing: http_listen {listen} is all addresses of this host, and agents need one"
+        "advertised_url is missing: http_listen {listen} is a wildcard address; set the URL at which agents reach this cache"
     )]
     Unadvertised { listen: SocketAddr },
     #[error(transparent)]

@@ -29,11 +29,9 @@ const TOUCH_INTERVAL: Duration = Duration::from_secs(60);
 /// Why a reference names no image.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
 pub(crate) enum NoImage {
-    #[error(
-        "no prepared image has the id, beginning of an id (8 digits at least) or name `{reference}`"
-    )]
+    #[error("no prepared image has the id, id prefix (8 digits at least) or name `{reference}`")]
     Unknown { reference: String },
-    #[error("`{reference}` begins the ids of {count} images; give more digits")]
+    #[error("`{reference}` is an id prefix of {count} images; give more digits")]
     Ambiguous { reference: String, count: usize },
 }
 

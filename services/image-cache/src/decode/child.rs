@@ -48,11 +48,16 @@ pub fn decode() -> ExitCode {
 
 fn run() -> Result<(), String> {
     let socket = std::io::stdout().as_fd().try_clone_to_owned();
-    let socket = UnixStream::from(socket.map_err(|error| format!("no socket: {error}"))?);
-    let from_cache = socket.try_clone().map_err(|error| format!("no socket: {error}"))?;
+    let socket = UnixStream::from(
+        socket.map_err(|error| format!("cannot open the socket to the cache: {error}"))?,
+    );
+    let from_cache = socket
+        .try_clone()
+        .map_err(|error| format!("cannot open the socket to the cache: {error}"))?;
     let mut from_cache = BufReader::new(from_cache);
     let parent = ParentChannel { socket, reported_at: Mutex::new(Instant::now()) };
-    let job: Job = job::receive(&mut from_cache).map_err(|error| format!("no job: {error}"))?;
+    let job: Job = job::receive(&mut from_cache)
+        .map_err(|error| format!("cannot receive the job: {error}"))?;
     let said = match Decoding::open(&job, &parent) {
         Ok(decoding) => {
             let unconfined = confine(&job)?;

@@ -167,7 +167,7 @@ pub(super) fn receive<T: DeserializeOwned>(mut socket: impl Read) -> io::Result<
     socket.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length);
     if length > MESSAGE_BYTES_MAX {
-        return Err(io::Error::other(format!("a message of {length} bytes")));
+        return Err(io::Error::other(format!("a message of {length} bytes exceeds the limit")));
     }
     let mut body = vec![0; length as usize];
     socket.read_exact(&mut body)?;

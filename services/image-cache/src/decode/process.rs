@@ -178,11 +178,11 @@ async fn read_stderr_tail(stderr: &mut Option<ChildStderr>, kept: &mut Vec<u8>) 
 fn how_it_ended(status: io::Result<ExitStatus>, error: &io::Error, stderr_tail: &str) -> String {
     let signal = status.as_ref().ok().and_then(|it| it.signal()).and_then(Signal::from_named_raw);
     let how = match (signal, status) {
-        (Some(Signal::XCPU), _) => "it took more processor time than an image may".to_owned(),
+        (Some(Signal::XCPU), _) => "it exceeded its processor time limit".to_owned(),
         (Some(Signal::XFSZ), _) => "it wrote more than max_image_bytes allows".to_owned(),
         (Some(Signal::ABORT), _) => "it aborted, probably because it ran out of memory".to_owned(),
         (_, Ok(status)) if !status.success() => format!("it ended with {status}"),
-        _ => format!("it cannot be understood: {error}"),
+        _ => format!("its response is invalid: {error}"),
     };
     if stderr_tail.is_empty() { how } else { format!("{how} ({stderr_tail})") }
 }
@@ -191,6 +191,6 @@ fn how_it_ended(status: io::Result<ExitStatus>, error: &io::Error, stderr_tail: 
 fn warn_once(unconfined: Option<String>) {
     static WARNED: Once = Once::new();
     if let Some(reason) = unconfined {
-        WARNED.call_once(|| tracing::warn!(reason, "decoders are not confined by the system"));
+        WARNED.call_once(|| tracing::warn!(reason, "decoders run without a seccomp filter"));
     }
 }

@@ -189,7 +189,7 @@ impl Download {
                 None | Some(Err(_)) => {
                     let position_bytes = self.position_bytes;
                     let url = masked(self.url.as_str());
-                    tracing::info!(url, position_bytes, "download was cut, resuming");
+                    tracing::info!(url, position_bytes, "download interrupted, resuming");
                     self.body = None;
                 }
             }

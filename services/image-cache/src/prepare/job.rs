@@ -101,7 +101,7 @@ impl Progress {
             if let Some(project) = &self.state.borrow().project
                 && self.state.receiver_count() == 0
             {
-                tracing::info!(project, "preparation ended, because nobody waits for it");
+                tracing::info!(project, "preparation cancelled, because it has no callers left");
                 self.abandoned.cancel();
             }
         }

@@ -83,8 +83,8 @@ fn reference_of(source: &str) -> Result<Reference, PrepareError> {
         value: source.to_owned(),
         message,
     };
-    let reference = source.strip_prefix("oci://").ok_or_else(|| {
-        invalid("it does not begin with oci://, as containers' references do".to_owned())
-    })?;
+    let reference = source
+        .strip_prefix("oci://")
+        .ok_or_else(|| invalid("a container reference must begin with oci://".to_owned()))?;
     Reference::parse(reference).map_err(invalid)
 }

@@ -66,19 +66,17 @@ fn checked(
     }
     let refused = |reason, message| Problem::new(StatusCode::FORBIDDEN, reason, message);
     let Some(permit) = permit else {
-        let message =
-            "images are read for deployments only, by URLs that a conductor signs".to_owned();
+        let message = "reading an image requires a URL signed by a conductor".to_owned();
         return Err(refused("URL_NOT_SIGNED", message));
     };
     let now =
         bessemer_runtime::clock::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     Permit::check(permit, image, keys, now).map(Some).map_err(|error| {
         let (reason, way_out) = match error {
-            PermitRefused::Expired { .. } => ("URL_EXPIRED", "the conductor has a new one"),
-            PermitRefused::Malformed | PermitRefused::Signature => (
-                "URL_NOT_SIGNED",
-                "are the conductor's key and the cache's url_key_files the same?",
-            ),
+            PermitRefused::Expired { .. } => ("URL_EXPIRED", "get a new URL from the conductor"),
+            PermitRefused::Malformed | PermitRefused::Signature => {
+                ("URL_NOT_SIGNED", "check that the conductor's key is in the cache's url_key_files")
+            }
         };
         refused(reason, format!("the permit in the URL is refused: {error}; {way_out}"))
     })
