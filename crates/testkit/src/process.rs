@@ -153,7 +153,7 @@ impl Process {
     /// When it ended by anything but success, or hung and was killed.
     #[expect(
         clippy::disallowed_methods,
-        reason = "nothing is to happen before it has ended; there is a deadline"
+        reason = "deliberately blocks until the process exits, with a deadline"
     )]
     pub fn stop(&mut self) -> anyhow::Result<()> {
         let Some(mut child) = self.child.take() else { return Ok(()) };
@@ -170,7 +170,10 @@ impl Process {
                 None => {
                     child.kill()?;
                     child.wait()?;
-                    anyhow::bail!("no end within {STOP_LIMIT:?} of SIGTERM\n{}", self.last_words());
+                    anyhow::bail!(
+                        "no exit within {STOP_LIMIT:?} of SIGTERM\n{}",
+                        self.last_words()
+                    );
                 }
             }
         };

@@ -40,8 +40,8 @@ pub fn run(command: &mut Command, remedy: &str) -> String {
         }
         Ok(output) => {
             let said = String::from_utf8_lossy(&output.stderr).into_owned();
-            panic!("{command:?} failed; is there a need to `{remedy}`? {said}")
+            panic!("{command:?} failed; try `{remedy}`. {said}")
         }
-        Err(error) => panic!("{command:?}: {error}; is there a need to `{remedy}`?"),
+        Err(error) => panic!("{command:?}: {error}; try `{remedy}`"),
     }
 }
