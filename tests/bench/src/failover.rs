@@ -141,7 +141,7 @@ async fn conductor(cluster: &mut Cluster, rounds: usize) -> anyhow::Result<Vec<f
                 break;
             }
             if killed.elapsed() > ROUND_LIMIT {
-                bail!("{going_on} of {} deployments of {id} go on", its.len());
+                bail!("{going_on} of {} deployments of {id} have resumed", its.len());
             }
             sleep(LOOK).await;
         }

@@ -86,7 +86,8 @@ fn by_shell(image: &Image, script: &str, wire_bytes: u64) -> anyhow::Result<Writ
     )?;
     let seconds = began.elapsed().as_secs_f64();
     let kibibytes = fs::read_to_string(figures)?;
-    let peak_rss_bytes = kibibytes.trim().parse::<u64>().context("no figure by time")? << 10;
+    let peak_rss_bytes =
+        kibibytes.trim().parse::<u64>().context("no measurement from `time`")? << 10;
     checked(image, &disk)?;
     Ok(Written { seconds, wire_bytes, peak_rss_bytes })
 }

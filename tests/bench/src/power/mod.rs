@@ -115,7 +115,7 @@ async fn enrol(client: &Client, number: usize, bmc: &RedfishBmc) -> anyhow::Resu
 
 /// Deploys all machines at once, while their BMCs fail now and then.
 async fn deploy(report: &mut Report, count: usize, faults: u8) -> anyhow::Result<()> {
-    eprintln!("{count} deployments, {faults} % of the requests to their BMCs go wrong");
+    eprintln!("{count} deployments, {faults} % of the requests to their BMCs fail");
     let simulator = RedfishSimulator::start(count)?;
     for (number, bmc) in simulator.bmcs().iter().enumerate() {
         bmc.take(Shape::ALL[number % Shape::ALL.len()]);

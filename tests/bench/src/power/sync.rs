@@ -17,7 +17,7 @@ const LATE_MAX: Duration = Duration::from_secs(1);
 pub(super) async fn measure(report: &mut Report, arguments: &Arguments) -> anyhow::Result<()> {
     let Arguments { watched: machines, interval_seconds, intervals, .. } = *arguments;
     let latency = Duration::from_millis(arguments.latency_milliseconds);
-    eprintln!("{machines} machines at rest, looked at every {interval_seconds} s");
+    eprintln!("{machines} idle machines, polled every {interval_seconds} s");
     let simulator = RedfishSimulator::start(machines)?;
     for bmc in simulator.bmcs() {
         bmc.service().has_login = true;
@@ -83,7 +83,7 @@ async fn switch_by_hand(
         bmc.bend(bessemer_testkit::redfish::SYSTEM, "/PowerState", json!("On"));
     }
     let limit = 2 * interval;
-    bessemer_testkit::wait_for("record of what was switched", limit, async || {
+    bessemer_testkit::wait_for("record of the power changes", limit, async || {
         let seen = revision().await.map_err(|error| error.to_string())? - before;
         if seen == rack as u64 { Ok(()) } else { Err(format!("{seen} of {rack}")) }
     })
