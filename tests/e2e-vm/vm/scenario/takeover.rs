@@ -61,5 +61,5 @@ async fn half_written(site: &Site) -> anyhow::Result<()> {
 
 async fn claim(site: &Site) -> anyhow::Result<bessemer_proto::v1::Claim> {
     let status = site.cluster.node(&site.machine.name).await?.status.unwrap_or_default();
-    status.claim.context("nobody drives the node")
+    status.claim.context("the node has no conductor")
 }
