@@ -1,4 +1,4 @@
-//! Values on the command line: `KEY=VALUE`, durations, and what every request that changes something takes.
+//! Argument types that commands share: `KEY=VALUE`, durations and the options of mutating requests.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -11,14 +11,12 @@ use uuid::Uuid;
 
 use crate::files::input::{self, yaml};
 
-/// `KEY=VALUE`. The value is JSON when it reads as such, as in Ironic's client, and text otherwise or
-/// where the key is a name or secret. `KEY=@FILE` takes the text of
-/// a file, without the white space at its end: others on the machine see arguments, which are no place for a password.
+/// `KEY=VALUE`. As in Ironic's client, the value is JSON if it parses, and otherwise a string.
+/// Names and secrets are always strings. `KEY=@FILE` reads a file and trims trailing white space,
+/// which keeps passwords out of the process list.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct KeyValue {
-    /// Before the first `=`.
     pub key: String,
-    /// After it.
     pub value: serde_json::Value,
 }
 
@@ -49,7 +47,7 @@ impl FromStr for KeyValue {
 }
 
 impl KeyValue {
-    /// Key and value as they stand there.
+    /// Splits at the first `=`, without parsing the value.
     pub(crate) fn split(text: &str) -> Result<(&str, &str), String> {
         text.split_once('=')
             .filter(|(key, _)| !key.is_empty())
@@ -65,27 +63,26 @@ fn depth(value: &serde_json::Value) -> usize {
     }
 }
 
-/// The pairs as an object; none when there are none.
+/// Collects the pairs into an object, or returns `None` if there are none.
 pub(crate) fn object(pairs: &[KeyValue]) -> Option<Struct> {
     let fields = pairs.iter().map(|pair| (pair.key.clone(), to_proto(&pair.value)));
     (!pairs.is_empty()).then(|| Struct { fields: fields.collect() })
 }
 
-/// Puts what is given in the place of what is there.
+/// Overwrites `place` if a value is given.
 pub(crate) fn put<T>(place: &mut T, given: Option<T>) {
     if let Some(given) = given {
         *place = given;
     }
 }
 
-/// Puts the pairs into an object; other keys stay as they are.
+/// Inserts the pairs into an object, and keeps its other keys.
 pub(crate) fn add(place: &mut Option<Struct>, pairs: &[KeyValue]) {
     if let Some(given) = object(pairs) {
         place.get_or_insert_default().fields.extend(given.fields);
     }
 }
 
-/// JSON as the API takes it.
 pub(crate) fn to_proto(value: &serde_json::Value) -> Value {
     let kind = match value {
         serde_json::Value::Null => Kind::NullValue(0),
@@ -100,25 +97,24 @@ pub(crate) fn to_proto(value: &serde_json::Value) -> Value {
     Value { kind: Some(kind) }
 }
 
-/// A JSON object as the API takes it.
 pub(crate) fn to_struct(object: &serde_json::Map<String, serde_json::Value>) -> Struct {
     Struct { fields: object.iter().map(|(key, value)| (key.clone(), to_proto(value))).collect() }
 }
 
-/// A list as JSON or YAML, or from the file that is named; `what` says what is in it.
+/// Parses a JSON or YAML list, inline or from the named file. `what` names the items in errors.
 pub(crate) fn list<T: DeserializeOwned>(text: &str, what: &str) -> Result<Vec<T>, String> {
     let list = given_or_in_file(text, '[')?;
     yaml::parse(&list).map_err(|error| format!("is not a list of {what}: {error}"))
 }
 
-/// An object as JSON or YAML, or from the file that is named.
+/// Parses a JSON or YAML object, inline or from the named file.
 pub(crate) fn read_object(text: &str) -> Result<Struct, String> {
     let object = given_or_in_file(text, '{')?;
     let object = yaml::parse(&object);
     object.map(|it| to_struct(&it)).map_err(|error| format!("is not a JSON object: {error}"))
 }
 
-/// The text itself if it begins as what is wanted, else the content of the file of that name.
+/// Returns `text` if it starts with `first`, and otherwise reads the file that it names.
 fn given_or_in_file(text: &str, first: char) -> Result<String, String> {
     if text.trim_start().starts_with(first) {
         return Ok(text.to_owned());
@@ -143,21 +139,23 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_secs(number.saturating_mul(seconds_each)))
 }
 
-/// What every request that changes something takes.
+/// Options of every mutating request.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Mutation {
-    /// Idempotency key: a retry with the same id returns the first outcome and changes nothing. Default: a random one.
+    /// Idempotency key: a retry with the same id returns the first outcome and changes nothing.
+    /// Default: a random one.
     #[arg(long, value_name = "UUID", help_heading = "Safety")]
     command_id: Option<Uuid>,
 }
 
 impl Mutation {
-    /// The command id, drawn once so that retries of the call are safe.
+    /// The given command id, or a new one. Call it once per request, so that retries are
+    /// idempotent.
     pub(crate) fn command_id(&self) -> String {
         self.command_id.unwrap_or_else(Uuid::now_v7).to_string()
     }
 
-    /// Whether the caller has chosen it.
+    /// Whether `--command-id` was given.
     pub(crate) const fn is_given(&self) -> bool {
         self.command_id.is_some()
     }
@@ -178,13 +176,12 @@ pub(crate) struct Version {
 }
 
 impl Version {
-    /// The version that a change is conditional on that was made of what was read as `read`.
+    /// The version precondition of a read-modify-write: `--version` if given, otherwise `read`.
     pub(crate) const fn or(&self, read: u64) -> u64 {
         if self.version == 0 { read } else { self.version }
     }
 }
 
-/// Whether to wait for what was asked.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(group(clap::ArgGroup::new("waits").multiple(true)))]
 pub(crate) struct Wait {
@@ -204,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_json_where_they_read_as_json() {
+    fn parses_values_as_json_if_valid() {
         let cases = [
             ("memory_mb=4096", "memory_mb", json!(4096)),
             ("boot=true", "boot", json!(true)),
@@ -240,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn no_pairs_are_no_object() {
+    fn returns_no_object_for_no_pairs() {
         assert_eq!(object(&[]), None);
         assert_eq!(object(&["a=1".parse().unwrap()]).unwrap().fields.len(), 1);
     }

@@ -52,12 +52,13 @@ pub(crate) struct CommandLine {
     command: Command,
 }
 
-/// Where `bessemer dev` listens.
+/// The default address of `bessemer dev`.
 const DEFAULT_API: &str = "http://127.0.0.1:6385";
 
 #[derive(Debug, clap::Args)]
 struct Global {
-    /// URL of a member of the cluster; repeatable, or separated by commas [default: that of the context, or http://127.0.0.1:6385]
+    /// URL of a member of the cluster; repeatable, or separated by commas [default: that of the
+    /// context, or http://127.0.0.1:6385]
     #[arg(
         long,
         env = "BESSEMER_API",
@@ -67,7 +68,8 @@ struct Global {
         help_heading = "Global options"
     )]
     api: Vec<String>,
-    /// Use a context saved by `bessemer context save`; overrides --api. Without either flag, BESSEMER_CONTEXT selects one.
+    /// Use a context saved by `bessemer context save`; overrides --api. Without either flag,
+    /// BESSEMER_CONTEXT selects one.
     #[arg(long, value_name = "NAME", global = true, help_heading = "Global options")]
     context: Option<String>,
     /// Output format.
@@ -183,7 +185,6 @@ enum Command {
 }
 
 impl CommandLine {
-    /// Does what it says.
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let session = || self.global.session();
         match self.command {
@@ -235,7 +236,7 @@ impl CommandLine {
 
 impl Global {
     fn session(&self) -> Result<Session, Failure> {
-        // Credentials of one cluster are nothing for another: who says where to go says all.
+        // `--api` ignores the current context, whose credentials must not go to another cluster.
         let context = match &self.context {
             None if !self.api.is_empty() => None,
             name => context::find(name.as_deref())?.map(crate::host::site::refresh_context),
@@ -244,14 +245,14 @@ impl Global {
             context.unwrap_or_else(|| Context { api: self.api.clone(), ..Context::default() });
         let api =
             if context.api.is_empty() { vec![DEFAULT_API.to_owned()] } else { context.api.clone() };
-        // Who is logged in, as the shell tells it; the API notes it and grants nothing for it.
+        // The actor is only recorded and grants no access, so `$USER` is good enough.
         let actor = self.actor.clone().or_else(|| context.actor.clone());
         let actor = actor.or_else(|| std::env::var("USER").ok());
         let actor = actor.as_deref().unwrap_or("anonymous");
         Session::new(&api, actor, self.output, &self.credentials.clone().or(context))
     }
 
-    /// What this call says of cluster and caller.
+    /// The context that the flags and the environment describe.
     fn said(self) -> Context {
         self.credentials.into_context(self.api, self.actor)
     }
@@ -278,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn command_line_is_consistent() {
         CommandLine::command().debug_assert();
     }
 
@@ -455,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_given_one_by_one_or_in_one_word() {
+    fn accepts_repeated_or_comma_separated_members() {
         for line in [
             "bessemer --api http://a:1,http://b:1 cluster status",
             "bessemer cluster status --api http://a:1 --api http://b:1",
@@ -465,13 +466,13 @@ mod tests {
     }
 
     #[test]
-    fn the_help_tells_the_exit_codes() {
+    fn help_lists_exit_codes() {
         let help = CommandLine::command().render_help().to_string();
         assert!(help.contains("4  the cluster cannot be reached"), "{help}");
     }
 
     #[test]
-    fn a_timeout_needs_any_kind_of_wait() {
+    fn timeout_requires_a_wait_flag() {
         for (flags, is_valid) in
             [("", false), ("--wait-for-boot", true), ("--wait --wait-for-boot", true)]
         {

@@ -1,4 +1,4 @@
-//! What ends the program with something else than success, and with which exit code.
+//! The CLI's error type and exit codes.
 
 use std::fmt;
 use std::process::ExitCode;
@@ -7,22 +7,22 @@ use bessemer_runtime::text::mark_empty;
 
 use crate::output::escaped;
 
-/// Why the program ends. The numbers are the exit codes that `--help` documents.
+/// The exit codes that `--help` documents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// Whoever read the output has gone away: nothing is wrong, and nobody is left to be told.
+    /// Standard output is a broken pipe, which is not an error.
     ReaderGone = 0,
-    /// The work was accepted and failed, or something broke on the way.
+    /// The work was accepted and failed, or a runtime error occurred.
     Failed = 1,
-    /// The request is wrong: refused here or by the cluster, and nothing has changed.
+    /// The CLI or the cluster refused the request, and nothing has changed.
     Refused = 2,
-    /// What was waited for did not come in time; it may still come.
+    /// A wait timed out; the work may still complete.
     TimedOut = 3,
-    /// No member of the cluster answers.
+    /// No member of the cluster responds.
     Unreachable = 4,
 }
 
-/// What is said on standard error at the end.
+/// An exit code, with the message and hints for standard error.
 #[derive(Debug)]
 pub(crate) struct Failure {
     exit: Exit,
@@ -31,7 +31,7 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// A failure with a message that names what was attempted, on what.
+    /// The message should name the operation and its object.
     pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
         Self { exit, message: mark_empty(&message.into()), hints: Vec::new() }
     }
@@ -41,12 +41,12 @@ impl Failure {
         Self::new(Exit::Failed, message)
     }
 
-    /// A request that is wrong.
+    /// An invalid request.
     pub(crate) fn refused(message: impl Into<String>) -> Self {
         Self::new(Exit::Refused, message)
     }
 
-    /// Adds a way out.
+    /// Adds a suggested fix.
     #[must_use]
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hints.push(hint.into());
@@ -63,7 +63,7 @@ impl Failure {
         self
     }
 
-    /// Standard output that cannot be written.
+    /// Converts an error from writing to standard output.
     pub(crate) fn from_output(error: std::io::Error) -> Self {
         if error.kind() == std::io::ErrorKind::BrokenPipe {
             return Self::new(Exit::ReaderGone, "");
@@ -71,7 +71,7 @@ impl Failure {
         Self::failed(format!("cannot write to standard output: {error}"))
     }
 
-    /// Tells the user and gives the exit code.
+    /// Prints the failure, and returns its exit code.
     pub(crate) fn report(&self) -> ExitCode {
         if self.exit != Exit::ReaderGone {
             eprintln!("{self}");
@@ -83,7 +83,6 @@ impl Failure {
         &self.message
     }
 
-    /// The kind of failure.
     pub(crate) const fn exit(&self) -> Exit {
         self.exit
     }

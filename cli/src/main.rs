@@ -1,4 +1,4 @@
-//! The `bessemer` command: asks a cluster and shows its answers.
+//! The `bessemer` command-line client.
 
 mod arguments;
 mod command_line;
@@ -23,16 +23,16 @@ use crate::command_line::CommandLine;
 use crate::failure::Failure;
 use crate::host::demo;
 
-/// As members of the API have it: `dev` runs them here.
+/// The API server's allocator, because `dev` runs members in this process.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Threads of an agent's runtime: the network needs no more; disks and decoding have their own.
+/// Enough for network I/O. Disk writes and decoding have their own threads.
 const AGENT_THREADS: usize = 2;
 
 fn main() -> ExitCode {
-    // Before there is a thread, which would not be confined.
+    // This must precede any other thread, which would not be sandboxed.
     if bessemer_image_cache::is_decoder() {
         return bessemer_image_cache::decode();
     }

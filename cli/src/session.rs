@@ -1,4 +1,4 @@
-//! One use of the program: the cluster it speaks to and the form of what it prints.
+//! The client and output format of one invocation.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -13,13 +13,14 @@ use crate::failure::{Exit, Failure};
 use crate::files::context::Context;
 use crate::output::{Format, print, quantity};
 
-/// How long a cluster that does not answer is asked again: several elections, and within a person's patience.
+/// Retry deadline for an unresponsive cluster: several elections long, but short enough for
+/// interactive use.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// The environment variable that may hold a token. No argument does: arguments are seen by everybody on the machine.
+/// There is no flag for the token, because arguments are visible to all users of the host.
 const TOKEN_VARIABLE: &str = "BESSEMER_TOKEN";
 
-/// How the caller proves who it is, and whom it believes.
+/// The client's credentials and trusted CA.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Credentials {
@@ -41,7 +42,7 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
-    /// These, and what is not said here as a context has it. Certificate and key belong together.
+    /// Fills unset options from a context. The certificate and its key are taken as a pair.
     pub(crate) fn or(self, context: Context) -> Self {
         let own = match (self.certificate_file, self.key_file) {
             (None, None) => (context.certificate_file, context.key_file),
@@ -58,7 +59,6 @@ impl Credentials {
         }
     }
 
-    /// These as a context keeps them.
     pub(crate) fn into_context(self, api: Vec<String>, actor: Option<String>) -> Context {
         let Self { ca_file, certificate_file, key_file, token_file, cluster_id } = self;
         Context { api, actor, ca_file, certificate_file, key_file, token_file, cluster_id }
@@ -92,13 +92,10 @@ impl Credentials {
     }
 }
 
-/// What every command needs.
+/// State that all commands share.
 pub(crate) struct Session {
-    /// The cluster.
     pub client: Client,
-    /// The form of what is printed.
     pub format: Format,
-    /// Who asks.
     pub actor: String,
     /// Whether the cluster is reached by TLS.
     pub is_secure: bool,
@@ -107,7 +104,7 @@ pub(crate) struct Session {
 }
 
 impl fmt::Debug for Session {
-    /// Without the token.
+    /// Omits the token.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Session").field("client", &self.client).finish_non_exhaustive()
     }
@@ -139,7 +136,7 @@ impl Session {
         })
     }
 
-    /// Tells a person that something is no more.
+    /// Confirms a deletion, if the output is human-readable.
     pub(crate) fn deleted(&self, what: &str) -> Result<(), Failure> {
         if self.format.is_prose() { print(&format!("{what} deleted\n")) } else { Ok(()) }
     }
@@ -196,7 +193,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// A way out that the message itself does not give, by the stable reason.
+/// A suggested fix that the server's message lacks, chosen by the reason code.
 fn hint(refusal: &Refusal) -> Option<&'static str> {
     let is_of = |kind: &str| refusal.metadata.get("kind").is_some_and(|of| of == kind);
     Some(match refusal.reason.as_str() {
@@ -250,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_told_with_a_way_out() {
+    fn adds_hint_to_refusal() {
         let failure = refused(Code::NotFound, "NODE_NOT_FOUND");
         assert_eq!(failure.exit(), Exit::Refused);
         assert_eq!(
@@ -260,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn only_images_are_looked_for_among_images() {
+    fn suggests_image_list_only_for_images() {
         for (kind, has_hint) in [("image", true), ("chassis", false)] {
             let refusal = Refusal {
                 code: Code::NotFound,
@@ -274,13 +271,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_broken_in_the_cluster_is_not_the_callers_fault() {
+    fn maps_server_error_to_failure() {
         assert_eq!(refused(Code::Internal, "STORAGE_FAILED").exit(), Exit::Failed);
         assert_eq!(refused(Code::Unavailable, "IMAGE_SOURCE_UNREACHABLE").exit(), Exit::Failed);
     }
 
     #[test]
-    fn a_cluster_that_does_not_answer_has_its_own_code() {
+    fn maps_unreachable_cluster_to_own_exit_code() {
         let error = Error::Unreachable {
             operation: "get_node",
             endpoints: vec!["http://127.0.0.1:1".into()],

@@ -85,12 +85,11 @@ fn name(allocation: &Allocation) -> String {
     allocation.metadata.as_ref().map(|metadata| metadata.name.clone()).unwrap_or_default()
 }
 
-/// What people call it: its name, or its id when it has none.
+/// The display name: the name, or the id if there is no name.
 fn label(allocation: &Allocation) -> String {
     Some(name(allocation)).filter(|name| !name.is_empty()).unwrap_or_else(|| id(allocation))
 }
 
-/// What can be asked of allocations.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AllocationCommand {
     /// Allocate a matching node, or a group of nodes: all of them, or none.
@@ -216,7 +215,6 @@ pub(crate) struct Delete {
 }
 
 impl AllocationCommand {
-    /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.run(session).await,

@@ -20,7 +20,8 @@ use crate::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum BmcCommand {
-    /// Report a Redfish BMC's vendor, firmware and certificate, and which operations it offers. Changes nothing
+    /// Report a Redfish BMC's vendor, firmware and certificate, and which operations it offers.
+    /// Changes nothing
     Probe(ProbeArguments),
 }
 
@@ -34,10 +35,12 @@ pub(crate) struct ProbeArguments {
     /// File with the password
     #[arg(long, value_name = "FILE", requires = "username")]
     password_file: Option<PathBuf>,
-    /// Further keys, as for a node. Without redfish_verify_ca, the login is sent to whichever certificate the address presents
+    /// Further keys, as for a node. Without redfish_verify_ca, the login is sent to whichever
+    /// certificate the address presents
     #[arg(long, value_name = "KEY=VALUE")]
     driver_info: Vec<KeyValue>,
-    /// Also save the BMC's resources, without secrets, for a bug report. Serial numbers and addresses are kept
+    /// Also save the BMC's resources, without secrets, for a bug report. Serial numbers and
+    /// addresses are kept
     #[arg(long, value_name = "FILE")]
     record: Option<PathBuf>,
     /// Have a conductor of the cluster read the BMC, instead of this computer
@@ -55,7 +58,7 @@ fn failure(error: HardwareError) -> Failure {
     }
 }
 
-/// The `driver_info` of a BMC from what the command line says.
+/// Builds a BMC's `driver_info` from the arguments.
 pub(crate) fn driver_info(
     address: &str,
     login: Option<(&str, &Path)>,
@@ -108,7 +111,7 @@ impl BmcCommand {
         let fingerprint = probe(&info, false).await?.fingerprint;
         pin(&mut info, &fingerprint);
         let fingerprint = Some(fingerprint).filter(|it| !it.is_empty());
-        // Before anything that needs the login, so that it is also shown when that is wrong.
+        // Printed before logging in, so that it is also shown if the credentials are wrong.
         if format.is_prose() {
             let shown = fingerprint.as_deref().unwrap_or("none: plain HTTP");
             print(&fields(&[("Certificate", shown.to_owned())]))?;

@@ -1,4 +1,4 @@
-//! `bessemer chassis`: what several machines are in.
+//! `bessemer chassis`: enclosures that hold several machines.
 
 use bessemer_client::{PAGE_SIZE, pages};
 use bessemer_proto::v1::{
@@ -35,7 +35,6 @@ fn id(chassis: &Chassis) -> String {
     chassis.metadata.as_ref().map(|metadata| metadata.id.clone()).unwrap_or_default()
 }
 
-/// What can be asked of chassis.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ChassisCommand {
     /// List all entries.
@@ -72,7 +71,6 @@ pub(crate) enum ChassisCommand {
     },
 }
 
-/// What is said of one.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Fields {
     /// Free-form description.
@@ -84,7 +82,7 @@ pub(crate) struct Fields {
 }
 
 impl Fields {
-    /// The spec with what is given in its place.
+    /// Overrides the fields of `spec` that were given.
     fn over(self, mut spec: ChassisSpec) -> ChassisSpec {
         put(&mut spec.description, self.description);
         add(&mut spec.extra, &self.extra);
@@ -93,7 +91,6 @@ impl Fields {
 }
 
 impl ChassisCommand {
-    /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let client = &session.client;
         let get = async |chassis| {

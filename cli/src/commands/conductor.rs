@@ -1,4 +1,4 @@
-//! `bessemer conductor`: who drives the nodes, and handing them over before a conductor is stopped.
+//! `bessemer conductor`: lists conductors, and drains them before they are stopped.
 
 use std::time::{Duration, Instant};
 
@@ -14,8 +14,8 @@ use crate::failure::{Exit, Failure};
 use crate::output::{Column, View, quantity};
 use crate::session::Session;
 
-/// Pause between two looks at a conductor that hands its nodes over.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+/// Poll interval while a conductor drains.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) const CONDUCTORS: View<Conductor> = View {
     columns: &[
@@ -47,7 +47,6 @@ pub(crate) const CONDUCTORS: View<Conductor> = View {
     fields: |_, _| Vec::new(),
 };
 
-/// What can be asked of conductors.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConductorCommand {
     /// List all registered conductors, online or not.
@@ -80,7 +79,6 @@ pub(crate) enum ConductorCommand {
 }
 
 impl ConductorCommand {
-    /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::List => session.format.list(&conductors(session).await?, &CONDUCTORS),
@@ -131,7 +129,7 @@ async fn until_drained(
                 ),
             ));
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let now = conductors(session).await?.into_iter().find(|other| other.id == conductor.id);
         conductor = now.ok_or_else(|| {
             Failure::failed(format!("conductor {} is no longer known", conductor.id))

@@ -1,4 +1,4 @@
-//! `bessemer doctor`: looks at everything that answers, and says what is wrong and what to do about it.
+//! `bessemer doctor`: checks all reachable components, and suggests fixes.
 
 use bessemer_proto::v1::{Finding, GetDiagnosisRequest};
 use console::style;
@@ -13,7 +13,7 @@ use crate::session::Session;
 pub(crate) struct Doctor {}
 
 impl Doctor {
-    /// Looks, and prints what was found. A problem is a failure.
+    /// Prints the findings, and fails if any is a problem.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let findings = findings(session).await?;
         if session.format.is_data() {
@@ -29,7 +29,6 @@ impl Doctor {
     }
 }
 
-/// What is wrong, and what is well.
 pub(crate) async fn findings(session: &Session) -> Result<Vec<Finding>, Failure> {
     Ok(session.client.get_diagnosis(GetDiagnosisRequest::default()).await?.findings)
 }

@@ -16,10 +16,10 @@ use crate::output::{Column, View, print, quantity};
 use crate::progress::{Plain, Screen, Transfer};
 use crate::session::Session;
 
-/// Digits of an id that tables show; enough to name the image with.
+/// Length of the id prefix in tables, which is enough to identify an image.
 const SHORT_ID_DIGITS: usize = 12;
 
-/// Cells of the bar.
+/// In terminal columns.
 const BAR_WIDTH: usize = 30;
 
 const IMAGES: View<Image> = View {
@@ -104,7 +104,6 @@ fn details(image: &Image, _: SystemTime) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// What can be asked of images.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ImageCommand {
     /// Write a small qcow2 image for simulated machines. It holds no operating system
@@ -145,7 +144,6 @@ pub(crate) struct Prepare {
     digest: ImageDigest,
 }
 
-/// An image.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Named {
     /// Name, id or id prefix.
@@ -163,7 +161,6 @@ pub(crate) struct Evict {
 }
 
 impl ImageCommand {
-    /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Sample { file } => crate::files::sample::save(&file).map_err(|error| {
@@ -215,7 +212,7 @@ async fn verify(session: &Session, image: String) -> Result<(), Failure> {
         show(&mut screen, &image, "verifying", transfer);
         verified.extend(update.image.map(|image| (image, update.damaged_chunk_count)));
     }
-    // The worst of the caches that hold it.
+    // Report the cache with the most damage.
     let worst = verified.into_iter().max_by_key(|(_, damaged)| *damaged);
     let Some((image, damaged)) = worst else {
         return Err(Failure::failed(format!("the check of {image} ended without an outcome")));
@@ -303,13 +300,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_name_has_no_part_of_the_query() {
+    fn file_name_excludes_query() {
         assert_eq!(file_name("https://s3/os/debian.qcow2?sig=ab/cd"), "debian.qcow2");
         assert_eq!(file_name("oci://registry/os@sha256:ab"), "os@sha256:ab");
     }
 
     #[test]
-    fn a_list_tells_what_is_sent_of_an_image() {
+    fn list_shows_transfer_size() {
         const MIB: u64 = 1024 * 1024;
         let image = Image {
             name: "debian-12.qcow2".into(),

@@ -6,7 +6,7 @@ use bessemer_proto::v1::ImageSpec;
 
 use crate::failure::Failure;
 
-/// What is known of the image's content.
+/// The image's checksum and format.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct ImageDigest {
     /// sha256 or sha512 digest (md5 where the image cache allows it), or the URL of a checksum file
@@ -44,7 +44,7 @@ impl ImageDigest {
     }
 }
 
-/// The URL that is meant, if it is one or a path; none when it can only be the name of a prepared image.
+/// Converts a URL or a path to a URL. Returns `None` if `image` can only name a prepared image.
 pub(crate) fn source_url(image: &str) -> Result<Option<String>, Failure> {
     if image.contains("://") {
         return Ok(Some(image.to_owned()));
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_there_needs_no_dot() {
+    fn accepts_existing_file_without_dot_prefix() {
         assert!(source_url("Cargo.toml").unwrap().unwrap().ends_with("/Cargo.toml"));
     }
 }

@@ -1,4 +1,4 @@
-//! `bessemer inspection-rule`: what nodes' own fields become by what inspections find.
+//! `bessemer inspection-rule`: rules that set node fields from inspection results.
 
 use std::str::FromStr;
 
@@ -54,14 +54,13 @@ fn actions(rule: &InspectionRule) -> Vec<String> {
     spec(rule).actions.iter().map(|it| words(&json(it), ["op", "field"])).collect()
 }
 
-/// `inventory.cpu_count ge 8`.
+/// Formats a condition or an action, such as `inventory.cpu_count ge 8`.
 fn words(part: &Value, order: [&str; 2]) -> String {
     let words = order.iter().filter_map(|key| part[*key].as_str()).map(str::to_owned);
     let value = part.get("value").map(Value::to_string);
     words.chain(value).collect::<Vec<_>>().join(" ")
 }
 
-/// What can be asked of inspection rules.
 #[derive(Debug, Subcommand)]
 pub(crate) enum InspectionRuleCommand {
     /// Create an entry.
@@ -96,7 +95,6 @@ pub(crate) enum InspectionRuleCommand {
     },
 }
 
-/// What is said of one.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Fields {
     /// Rule name, with the same syntax as a node name.
@@ -121,7 +119,7 @@ struct Conditions(Vec<InspectionCondition>);
 #[derive(Debug, Clone)]
 struct Actions(Vec<InspectionAction>);
 
-/// A condition or an action as it is written.
+/// The input form of a condition or an action.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Given {
@@ -173,7 +171,6 @@ impl Fields {
 }
 
 impl InspectionRuleCommand {
-    /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let rule = match self {
             Self::List => {

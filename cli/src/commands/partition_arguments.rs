@@ -1,11 +1,12 @@
-//! How the disk is divided for an image that is one file system, on the command line.
+//! The options that set the disk layout for a partition image.
 
 use bessemer_proto::v1::PartitionLayout;
 
-/// Partitions beside the EFI system partition.
+/// The partitions other than the EFI system partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct PartitionArguments {
-    /// `whole-disk` (default), or `partition` for an image of one file system, for which the agent partitions the disk.
+    /// `whole-disk` (default), or `partition` for an image of one file system, for which the agent
+    /// partitions the disk.
     #[arg(long, default_value = "", hide_default_value = true, help_heading = "Partitions")]
     pub(crate) image_type: String,
     /// Size of the root partition in GiB. Default: the remaining space.

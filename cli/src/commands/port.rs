@@ -96,7 +96,6 @@ fn pxe(port: &Port) -> String {
     if enabled { "yes" } else { "no" }.to_owned()
 }
 
-/// What can be asked of ports.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PortCommand {
     /// List ports.
@@ -117,7 +116,7 @@ pub(crate) struct List {
     node: String,
 }
 
-/// What is said of a port beside its address.
+/// A port's fields other than its address.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Fields {
     /// Whether the node can network-boot from this port.
@@ -135,7 +134,8 @@ pub(crate) struct Fields {
     /// Name or id of the port group; an empty value removes the port from its group.
     #[arg(long)]
     portgroup: Option<String>,
-    /// Switch connection: `port_id` with `switch_id` or `hostname`; repeatable. Replaces all existing keys.
+    /// Switch connection: `port_id` with `switch_id` or `hostname`; repeatable. Replaces all
+    /// existing keys.
     #[arg(long, value_name = "KEY=VALUE")]
     local_link_connection: Vec<KeyValue>,
     /// The tenant's VLANs for `ironic-networking`, such as `access/native_vlan=100`; an empty value
@@ -195,7 +195,6 @@ pub(crate) struct Delete {
 }
 
 impl PortCommand {
-    /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::List(list) => list.run(session).await,

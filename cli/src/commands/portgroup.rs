@@ -1,4 +1,4 @@
-//! `bessemer portgroup`: network interfaces of a machine that are one link.
+//! `bessemer portgroup`: bonded network interfaces.
 
 use bessemer_client::{PAGE_SIZE, pages};
 use bessemer_proto::v1::{
@@ -50,7 +50,6 @@ fn label(group: &Portgroup) -> String {
     Some(spec(group).name).filter(|name| !name.is_empty()).unwrap_or_else(|| id(group))
 }
 
-/// What can be asked of port groups.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PortgroupCommand {
     /// List port groups
@@ -93,7 +92,6 @@ pub(crate) enum PortgroupCommand {
     },
 }
 
-/// What is said of one.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Fields {
     /// Port group name; must be unique.
@@ -123,7 +121,7 @@ pub(crate) struct Fields {
 }
 
 impl Fields {
-    /// The spec with what is given in its place.
+    /// Overrides the fields of `spec` that were given.
     fn over(self, mut spec: PortgroupSpec) -> PortgroupSpec {
         put(&mut spec.name, self.name);
         put(&mut spec.address, self.address);
@@ -138,7 +136,6 @@ impl Fields {
 }
 
 impl PortgroupCommand {
-    /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let client = &session.client;
         let get = async |portgroup| {

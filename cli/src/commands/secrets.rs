@@ -22,7 +22,6 @@ pub(crate) enum SecretsCommand {
 }
 
 impl SecretsCommand {
-    /// A new key.
     pub(crate) fn key() -> Result<(), Failure> {
         let key = bessemer_secrets::generate_key();
         print(&format!("{key}\n"))

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::arguments::{list, to_struct};
 
-/// Steps that are asked for, in Ironic's form.
+/// Requested steps, in Ironic's format.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct RequestedSteps(pub Vec<RequestedStep>);
 
@@ -19,7 +19,7 @@ struct Given {
     step: String,
     #[serde(default)]
     args: serde_json::Map<String, serde_json::Value>,
-    /// Whether it may be left out is the API's to say.
+    /// The API decides whether this is required.
     priority: Option<u32>,
     #[serde(default)]
     limit_seconds: u64,
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_given_as_it_is_or_by_its_file() {
+    fn parses_inline_list_or_file() {
         let json =
             r#"[{"interface": "deploy", "step": "burn_in", "args": {"days": 2}, "priority": 90}]"#;
         let given: RequestedSteps = json.parse().unwrap();
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told() {
+    fn rejects_invalid_steps() {
         for (text, said) in [
             (r#"[{"priority": 1}]"#, "missing field `step`"),
             (r#"[{"step": "a", "priority": 1, "arguments": {}}]"#, "unknown field `arguments`"),

@@ -1,4 +1,4 @@
-//! `bessemer support-bundle`: one file for somebody who is asked for help from afar.
+//! `bessemer support-bundle`: collects diagnostics into one archive.
 
 use std::cmp::Reverse;
 use std::fs::File;
@@ -22,10 +22,10 @@ use tar::{Builder, Header};
 use crate::commands::doctor;
 use crate::commands::event::{Printed, export_history};
 use crate::failure::Failure;
-use crate::output::{Unfinished, json as message_json, print};
+use crate::output::{AtomicFile, json as message_json, print};
 use crate::session::Session;
 
-/// Events asked for at once; the API's limit.
+/// The API's maximum page size.
 const PAGE_SIZE: u32 = 1000;
 
 /// The number of nodes whose logs are included.
@@ -40,12 +40,13 @@ pub(crate) struct SupportBundle {
     /// Number of recent events to include, with secrets masked.
     #[arg(long, value_name = "COUNT", default_value_t = 10_000)]
     events: u64,
-    /// Also include the whole event history. It contains passwords, unencrypted unless they are sealed.
+    /// Also include the whole event history. It contains passwords, unencrypted unless they are
+    /// sealed.
     #[arg(long)]
     with_history: bool,
 }
 
-/// What goes in, and what could not be had.
+/// The archive, and the items that could not be collected.
 struct Bundle {
     archive: Builder<GzEncoder<File>>,
     taken_unix_seconds: u64,
@@ -53,9 +54,9 @@ struct Bundle {
 }
 
 impl SupportBundle {
-    /// Gathers all that answers. What does not is named in the bundle, and does not keep the rest out.
+    /// Collection is best effort: items that fail are listed in the bundle.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let unfinished = Unfinished::beside(&self.file)?;
+        let unfinished = AtomicFile::beside(&self.file)?;
         let archive = Builder::new(GzEncoder::new(unfinished.create()?, Compression::default()));
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut bundle = Bundle { archive, taken_unix_seconds: now.as_secs(), missing: Vec::new() };
@@ -111,7 +112,7 @@ impl SupportBundle {
 }
 
 impl Bundle {
-    /// Adds what was found, or notes why it was not.
+    /// Adds an item, or records its error.
     fn add<E: Into<Failure>>(
         &mut self,
         name: &str,
@@ -187,7 +188,7 @@ async fn newest_events(session: &Session, after: u64, newest: u64) -> Result<Vec
         let answer = session.client.list_events(request).await;
         let refused = answer.as_ref().err().and_then(Error::reason);
         if refused == Some(ErrorCode::EventsDropped.reason()) && after > 0 {
-            // Fewer are kept than are wanted.
+            // Fewer events are retained than were requested.
             after = 0;
             continue;
         }

@@ -50,19 +50,16 @@ fn id(template: &Template) -> String {
     template.metadata.as_ref().map(|metadata| metadata.id.clone()).unwrap_or_default()
 }
 
-/// `burn_in 90, reboot 50`.
+/// Formats steps and priorities, such as `burn_in 90, reboot 50`.
 fn names(template: &Template) -> String {
     let steps = spec(template).steps.into_iter();
     let named = steps.map(|step| format!("{} {}", step.step, step.priority.unwrap_or_default()));
     named.collect::<Vec<_>>().join(", ")
 }
 
-/// Which of the two kinds is meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// For deployments.
     DeployTemplate,
-    /// For cleanings and services.
     Runbook,
 }
 
@@ -75,7 +72,6 @@ impl Kind {
     }
 }
 
-/// What can be asked of named lists of steps.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TemplateCommand {
     /// Create an entry.
@@ -93,7 +89,6 @@ pub(crate) enum TemplateCommand {
     Delete(Delete),
 }
 
-/// What is said of one.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Fields {
     /// A trait, such as `CUSTOM_BURN_IN`
@@ -104,7 +99,8 @@ pub(crate) struct Fields {
     /// Free-form description.
     #[arg(long, default_value = "", hide_default_value = true)]
     description: String,
-    /// Runbooks only: a trait of the nodes that may run it; repeatable. Default: the runbook's name.
+    /// Runbooks only: a trait of the nodes that may run it; repeatable. Default: the runbook's
+    /// name.
     #[arg(long = "trait", value_name = "TRAIT")]
     traits: Vec<String>,
     /// Owning project.
@@ -160,7 +156,6 @@ impl Fields {
 }
 
 impl TemplateCommand {
-    /// Does it.
     pub(crate) async fn run(self, session: &Session, kind: Kind) -> Result<(), Failure> {
         let kind_name = kind.as_str().to_owned();
         let template = match self {

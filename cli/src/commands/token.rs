@@ -1,4 +1,4 @@
-//! `bessemer token`: tokens for people and programs, which the members know by their hashes.
+//! `bessemer token`: access tokens. Members store only their hashes.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

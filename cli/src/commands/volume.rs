@@ -1,4 +1,4 @@
-//! `bessemer volume`: what machines have over a storage network.
+//! `bessemer volume`: connectors and targets for remote storage.
 
 use bessemer_client::{PAGE_SIZE, pages};
 use bessemer_proto::v1::{
@@ -75,7 +75,6 @@ fn target_id(it: &VolumeTarget) -> String {
     it.metadata.as_ref().map(|metadata| metadata.id.clone()).unwrap_or_default()
 }
 
-/// What can be asked of volumes.
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
     /// Manage volume connectors: a node's identifiers on a storage network.
@@ -86,7 +85,7 @@ pub(crate) enum VolumeCommand {
     Target(PartCommand<TargetFields>),
 }
 
-/// What can be asked of either.
+/// Subcommands that connectors and targets share.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PartCommand<F: clap::Args> {
     /// List all entries.
@@ -129,7 +128,6 @@ pub(crate) enum PartCommand<F: clap::Args> {
     },
 }
 
-/// What is said of a connector.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConnectorFields {
     /// iqn, ip, mac, wwnn, wwpn, port or portgroup
@@ -143,7 +141,6 @@ pub(crate) struct ConnectorFields {
     extra: Vec<KeyValue>,
 }
 
-/// What is said of a target.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TargetFields {
     /// Volume type, such as `iscsi` or `fibre_channel`.
@@ -164,7 +161,7 @@ pub(crate) struct TargetFields {
 }
 
 impl ConnectorFields {
-    /// The spec with what is given in its place.
+    /// Overrides the fields of `spec` that were given.
     fn over(self, mut spec: VolumeConnectorSpec) -> VolumeConnectorSpec {
         put(&mut spec.r#type, self.kind);
         put(&mut spec.connector_id, self.connector_id);
@@ -174,7 +171,7 @@ impl ConnectorFields {
 }
 
 impl TargetFields {
-    /// The same.
+    /// Overrides the fields of `spec` that were given.
     fn over(self, mut spec: VolumeTargetSpec) -> VolumeTargetSpec {
         put(&mut spec.volume_type, self.kind);
         put(&mut spec.boot_index, self.boot_index);
@@ -186,7 +183,6 @@ impl TargetFields {
 }
 
 impl VolumeCommand {
-    /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Connector(command) => run_on_connectors(command, session).await,

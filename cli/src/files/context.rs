@@ -1,4 +1,4 @@
-//! Clusters that one person works with: where each is and who one is there, kept under names in a file of that person's.
+//! Contexts: named cluster addresses and credentials, saved in a per-user file.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -11,20 +11,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
 use crate::files::input;
-use crate::output::{Format, Table, Unfinished, print};
+use crate::output::{AtomicFile, Format, Table, print};
 
-/// Names the context of a call that names neither one nor a cluster. No option reads it: it would win over `--api`.
+/// Selects the context if neither `--context` nor `--api` is given. It is not bound to `--context`,
+/// because it would then override `--api`.
 const NAME_VARIABLE: &str = "BESSEMER_CONTEXT";
 
-/// Names another file than [`DEFAULT_FILE`].
+/// Overrides [`DEFAULT_FILE`].
 const FILE_VARIABLE: &str = "BESSEMER_CONTEXTS_FILE";
 
-/// In the directory for configuration of whoever runs the program.
+/// Relative to the user's configuration directory.
 const DEFAULT_FILE: &str = "bessemer/contexts.toml";
 
 const FORMAT: TextFormat = TextFormat { name: "bessemer-contexts", version: 1 };
 
-/// One cluster, and who one is there.
+/// A cluster's addresses, and the credentials for it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Context {
@@ -44,11 +45,11 @@ pub(crate) struct Context {
     pub cluster_id: Option<uuid::Uuid>,
 }
 
-/// The file.
+/// The content of the contexts file.
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 struct Contexts {
-    /// The one that counts where nothing else is said.
+    /// The default context.
     #[serde(skip_serializing_if = "Option::is_none")]
     current: Option<String>,
     contexts: BTreeMap<String, Context>,
@@ -57,9 +58,11 @@ struct Contexts {
 /// `bessemer context`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContextCommand {
-    /// Save this call's cluster and credentials under a name: `bessemer context save prod --api URL --ca-file FILE`.
+    /// Save this call's cluster and credentials under a name:
+    /// `bessemer context save prod --api URL --ca-file FILE`.
     Save { name: String },
-    /// Set the default context. The flags --context and --api and their environment variables override it.
+    /// Set the default context. The flags --context and --api and their environment variables
+    /// override it.
     Use { name: String },
     /// List saved contexts.
     List,
@@ -68,7 +71,7 @@ pub(crate) enum ContextCommand {
 }
 
 impl ContextCommand {
-    /// Does it. `given` is what the call itself says.
+    /// `given` is the context that the global options describe.
     pub(crate) fn run(self, given: Context, format: Format) -> Result<(), Failure> {
         let file = file()?;
         let mut all = Contexts::read(&file)?;
@@ -79,7 +82,7 @@ impl ContextCommand {
                     return Err(Failure::refused("--api is missing: it says where the cluster is"));
                 }
                 all.current.get_or_insert_with(|| name.clone());
-                all.contexts.insert(name, given.with_whole_paths()?);
+                all.contexts.insert(name, given.with_absolute_paths()?);
             }
             Self::Use { name } => {
                 all.find(&name, &file)?;
@@ -95,7 +98,8 @@ impl ContextCommand {
     }
 }
 
-/// The context of a name, or else that of the environment or the current one; none where none is kept.
+/// Returns the named context, or else the one that the environment selects, or else the current
+/// one, if any.
 pub(crate) fn find(name: Option<&str>) -> Result<Option<Context>, Failure> {
     let exported = env::var_os(NAME_VARIABLE).filter(|name| !name.is_empty());
     let exported = exported.map(|name| name.to_string_lossy().into_owned());
@@ -110,7 +114,8 @@ pub(crate) fn find(name: Option<&str>) -> Result<Option<Context>, Failure> {
     all.find(name, &file).cloned().map(Some)
 }
 
-/// Saves a context and makes it the current one. Another site's context of that name is kept, and this one gets a number.
+/// Saves a context and makes it the current one. Another site's context of that name is kept, and
+/// this one gets a number.
 pub(crate) fn make_current(name: &str, context: Context) -> Result<(), Failure> {
     let file = file()?;
     let mut all = Contexts::read(&file)?;
@@ -128,8 +133,8 @@ pub(crate) fn make_current(name: &str, context: Context) -> Result<(), Failure> 
 }
 
 impl Context {
-    /// The same wherever it is used from.
-    fn with_whole_paths(mut self) -> Result<Self, Failure> {
+    /// Makes paths absolute, so that the context works from any directory.
+    fn with_absolute_paths(mut self) -> Result<Self, Failure> {
         let files = [
             &mut self.ca_file,
             &mut self.certificate_file,
@@ -176,7 +181,7 @@ impl Contexts {
         if let Some(directory) = file.parent() {
             std::fs::create_dir_all(directory).map_err(|error| failed(&error))?;
         }
-        let unfinished = Unfinished::beside(file)?;
+        let unfinished = AtomicFile::beside(file)?;
         let mut out = unfinished.create()?;
         out.write_all(text.as_bytes()).and_then(|()| out.sync_all()).map_err(|it| failed(&it))?;
         unfinished.finish()
@@ -210,7 +215,7 @@ impl Contexts {
     }
 }
 
-/// Where contexts are kept (XDG Base Directory Specification).
+/// The path of the contexts file, following the XDG Base Directory Specification.
 fn file() -> Result<PathBuf, Failure> {
     let path = |name: &str| env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
     path(FILE_VARIABLE)

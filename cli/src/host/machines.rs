@@ -7,11 +7,11 @@ use serde_json::json;
 use crate::arguments::to_struct;
 use crate::failure::Failure;
 
-/// Disk of a machine; sparse, so that only what is written takes room.
+/// Disks are sparse files, so only written data takes space.
 pub(crate) const DISK_BYTES_DEFAULT: u64 = 10 * 1024 * 1024 * 1024;
 
-/// Enrols `count` machines named PREFIX-1 and on, each with one network interface. Those whose name
-/// or address is there already stay as they are; the new ones are returned.
+/// Enrolls `count` machines named PREFIX-1, PREFIX-2 and so on, each with one port. Skips those
+/// whose name or address exists, and returns the new ones.
 pub(crate) async fn enrol(
     client: &Client,
     prefix: &str,

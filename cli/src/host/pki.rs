@@ -1,4 +1,4 @@
-//! `bessemer pki`: an authority and certificates for clusters whose owners have none.
+//! `bessemer pki`: a certificate authority for sites that have none.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -57,7 +57,7 @@ pub(crate) struct Issue {
     force: bool,
 }
 
-/// How long a certificate holds, whose dates have four digits for the year.
+/// Parses a validity period. It must end by the year 9999, the limit of X.509 dates.
 fn validity(text: &str) -> Result<Duration, String> {
     let valid_for = duration(text)?;
     let end = time::Duration::try_from(valid_for)

@@ -1,4 +1,4 @@
-//! A file that gets its name only when it is whole: until then it lies beside, as `NAME.tmp`.
+//! Atomic file output: writes `NAME.tmp`, and renames it when it is complete.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
 
-/// What is being written. Dropped before it is finished, it is gone.
+/// A temporary file that is deleted on drop unless it was finished.
 #[derive(Debug)]
-pub(crate) struct Unfinished {
+pub(crate) struct AtomicFile {
     file: PathBuf,
     path: PathBuf,
 }
 
-impl Unfinished {
-    /// To be written beside `file`.
+impl AtomicFile {
+    /// Chooses a temporary path in the directory of `file`.
     pub(crate) fn beside(file: &Path) -> Result<Self, Failure> {
         let name = file.file_name().filter(|_| !file.is_dir()).ok_or_else(|| {
             Failure::refused(format!("{} is not the name of a file", file.display()))
@@ -25,12 +25,12 @@ impl Unfinished {
         Ok(Self { file: file.to_owned(), path: file.with_file_name(unfinished) })
     }
 
-    /// Where it lies until it is finished.
+    /// The temporary path.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Makes it, readable by its owner only: what clusters say of themselves holds secrets.
+    /// Creates the file with mode 0600, because cluster data contains secrets.
     pub(crate) fn create(&self) -> Result<File, Failure> {
         use std::os::unix::fs::OpenOptionsExt;
         let mut options = File::options();
@@ -40,7 +40,7 @@ impl Unfinished {
         })
     }
 
-    /// Gives it its name. What was written must be on the disk by now.
+    /// Renames the file to its final name. The caller must have synced its content.
     pub(crate) fn finish(self) -> Result<(), Failure> {
         let directory = self.file.parent().filter(|parent| !parent.as_os_str().is_empty());
         std::fs::rename(&self.path, &self.file)
@@ -48,15 +48,15 @@ impl Unfinished {
             .map_err(|error| self.broken(&error))
     }
 
-    /// It cannot be written further.
+    /// Converts a write error.
     pub(crate) fn broken(&self, error: &io::Error) -> Failure {
         Failure::failed(format!("cannot write {}: {error}", self.path.display()))
     }
 }
 
-impl Drop for Unfinished {
+impl Drop for AtomicFile {
     fn drop(&mut self) {
-        // Nothing is there any more once it has its name.
+        // After `finish`, the path no longer exists.
         std::fs::remove_file(&self.path).ok();
     }
 }

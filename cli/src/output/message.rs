@@ -1,5 +1,5 @@
-//! Protocol messages as JSON and YAML: protobuf's own mapping, with the field names of the `.proto` files and numbers as
-//! numbers.
+//! Protocol messages as JSON and YAML: protobuf's own mapping, with the field names of the `.proto`
+//! files and numbers as numbers.
 
 use std::sync::LazyLock;
 
@@ -12,7 +12,7 @@ static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
         .expect("the descriptors were made by the build that made the messages")
 });
 
-/// A message of ours as JSON.
+/// Converts an API message to JSON.
 pub(crate) fn json<M: Message + Name>(message: &M) -> Value {
     let descriptor = DESCRIPTORS
         .get_message_by_name(&M::full_name())
@@ -27,7 +27,7 @@ pub(crate) fn json<M: Message + Name>(message: &M) -> Value {
     whole_numbers(value)
 }
 
-/// A message of ours from JSON with the same names. What no field is called is an error.
+/// Parses an API message from JSON, and rejects unknown fields.
 pub(crate) fn from_json<M: Message + Name + Default>(mut value: Value) -> Result<M, String> {
     let descriptor = DESCRIPTORS
         .get_message_by_name(&M::full_name())
@@ -76,7 +76,7 @@ fn fit(value: &mut Value, message: &prost_reflect::MessageDescriptor) {
     }
 }
 
-/// `google.protobuf.Struct` knows only doubles; 4096 was meant by 4096.0.
+/// Turns 4096.0 into 4096, because `google.protobuf.Struct` stores all numbers as doubles.
 fn whole_numbers(value: Value) -> Value {
     match value {
         Value::Number(number) => match number.as_f64() {
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_the_contracts_and_numbers_stay_numbers() {
+    fn uses_proto_field_names_and_plain_numbers() {
         let node = v1::Node {
             metadata: Some(v1::Metadata {
                 id: "3f1c".to_owned(),

@@ -1,4 +1,4 @@
-//! What is printed: one resource or many, as a table for people or as data for programs. Knows no RPC.
+//! Prints resources as tables or machine-readable data. Makes no RPCs.
 
 mod escape;
 mod file;
@@ -13,7 +13,7 @@ use prost::{Message, Name};
 use serde::Serialize;
 
 pub(crate) use escape::{escaped, escaped_with_styles};
-pub(crate) use file::Unfinished;
+pub(crate) use file::AtomicFile;
 pub(crate) use message::{from_json, json};
 pub(crate) use table::{Table, fields};
 
@@ -36,26 +36,23 @@ pub(crate) enum Format {
 
 /// A column of a table of `T`.
 pub(crate) struct Column<T: 'static> {
-    /// The heading.
     pub title: &'static str,
     /// Whether only `-o wide` shows it.
     pub wide: bool,
-    /// The cell of an item, at a time.
+    /// Formats an item's cell, given the current time.
     pub cell: fn(&T, SystemTime) -> String,
 }
 
-/// How resources of one kind are shown to people.
+/// The human-readable form of a resource type.
 pub(crate) struct View<T: 'static> {
-    /// Their table.
     pub columns: &'static [Column<T>],
-    /// What `-o name` prints.
+    /// The output of `-o name`.
     pub name: fn(&T) -> String,
-    /// Titles and values of a single one.
+    /// The titles and values of the detail view.
     pub fields: fn(&T, SystemTime) -> Vec<(&'static str, String)>,
 }
 
 impl<T> View<T> {
-    /// The table of some items.
     pub(crate) fn table(&self, items: &[T], wide: bool, now: SystemTime) -> Table {
         let columns = || self.columns.iter().filter(|column| wide || !column.wide);
         let mut table = Table::new(columns().map(|column| column.title));
@@ -85,7 +82,7 @@ impl Format {
         }
     }
 
-    /// Prints one resource with all that is known of it.
+    /// Prints one resource in detail.
     pub(crate) fn show<T: Message + Name>(self, item: &T, view: &View<T>) -> Result<(), Failure> {
         match self {
             Self::Json | Self::Yaml => self.data(&json(item)),
@@ -94,12 +91,12 @@ impl Format {
         }
     }
 
-    /// Whether a program reads the output.
+    /// Whether the output is JSON or YAML.
     pub(crate) fn is_data(self) -> bool {
         matches!(self, Self::Json | Self::Yaml)
     }
 
-    /// Whether a person reads the output, who is told things in sentences.
+    /// Whether the output is human-readable.
     pub(crate) fn is_prose(self) -> bool {
         matches!(self, Self::Table | Self::Wide)
     }
@@ -113,7 +110,8 @@ impl Format {
         };
         let text = match self {
             Self::Yaml => match serde_norway::to_string(data) {
-                // The writer leaves characters that reverse the direction of text as they are. JSON, which is YAML, escapes them.
+                // The writer leaves characters that reverse the direction of text as they are.
+                // JSON, which is YAML, escapes them.
                 Ok(text) if escaped(&text) != text => json(),
                 written => written.map_err(|error| error.to_string()),
             },
@@ -125,12 +123,13 @@ impl Format {
     }
 }
 
-/// Writes to standard output, with control characters escaped. A reader that has gone away ends the program quietly.
+/// Writes to standard output, with control characters escaped. A broken pipe ends the program
+/// without an error.
 pub(crate) fn print(text: &str) -> Result<(), Failure> {
     print_unescaped(&escaped(text))
 }
 
-/// The same for text with this program's styles.
+/// Prints without escaping, for text with this program's styles.
 pub(crate) fn print_unescaped(text: &str) -> Result<(), Failure> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(Failure::from_output)

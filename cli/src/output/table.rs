@@ -52,12 +52,12 @@ impl Table {
     }
 }
 
-/// A title and what is to be read under it, aligned on the longest title.
+/// Formats titles and values as two aligned columns.
 pub(crate) fn fields(pairs: &[(&str, String)]) -> String {
     let width = pairs.iter().map(|(title, _)| measure_text_width(title)).max().unwrap_or_default();
     let mut text = String::new();
     for (title, value) in pairs {
-        // What runs over several lines stays in its column.
+        // Indent continuation lines to the value column.
         let indent = format!("\n{:1$}", "", width + GAP);
         let value = if value.is_empty() { "-".to_owned() } else { value.replace('\n', &indent) };
         writeln!(text, "{title:width$}{:GAP$}{value}", "").expect("strings take all");
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_aligned_by_what_is_seen() {
+    fn aligns_columns_by_display_width() {
         let mut table = Table::new(["NAME", "STATE", "LAST ERROR"]);
         table.row(vec!["m1".into(), "active".into(), String::new()]);
         table.row(vec!["größer".into(), "deploy failed".into(), "a\nb\u{1b}[2J".into()]);

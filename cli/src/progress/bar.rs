@@ -2,7 +2,7 @@
 
 use crate::output::quantity;
 
-/// A bar of `width` cells, filled as far as `done` is of `total`; empty while the total is not known.
+/// A progress bar of `width` cells. It is empty if `total` is 0, which means unknown.
 pub(crate) fn bar(done: u64, total: u64, width: usize) -> String {
     let halves = if total == 0 {
         0
@@ -18,19 +18,18 @@ pub(crate) fn bar(done: u64, total: u64, width: usize) -> String {
     bar
 }
 
-/// Bytes on their way.
+/// The progress of a transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Transfer {
-    /// How many have arrived.
     pub done_bytes: u64,
-    /// How many there are; 0 while that is not known.
+    /// 0 if unknown.
     pub total_bytes: u64,
-    /// How many arrive in a second; 0 while that is not known.
+    /// 0 if unknown.
     pub bytes_per_second: u64,
 }
 
 impl Transfer {
-    /// ` 45%  461 MiB / 1.0 GiB  230 MiB/s  eta 3s`, as far as it is known.
+    /// Formats the known parts of ` 45%  461 MiB / 1.0 GiB  230 MiB/s  eta 3s`.
     pub(crate) fn figures(&self) -> String {
         let done = quantity::bytes(self.done_bytes);
         let mut text = if self.total_bytes == 0 {
@@ -60,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bar_is_always_as_wide_as_asked() {
+    fn bar_has_requested_width() {
         for (done, total, text) in [
             (0, 100, "──────────"),
             (5, 100, "╸─────────"),
@@ -76,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_say_what_is_known() {
+    fn formats_only_known_figures() {
         const MIB: u64 = 1024 * 1024;
         let known = Transfer {
             done_bytes: 461 * MIB,

@@ -1,4 +1,5 @@
-//! Live progress: bars as text, and a screen that shows them in place on a terminal and as plain lines elsewhere.
+//! Live progress: bars as text, and a screen that shows them in place on a terminal and as plain
+//! lines elsewhere.
 
 mod bar;
 mod screen;

@@ -1,4 +1,4 @@
-//! Where progress is shown: standard error, in place on a terminal, line by line elsewhere.
+//! Shows progress on standard error: redrawn in place on a terminal, and otherwise line by line.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -7,31 +7,31 @@ use console::{Term, truncate_str};
 
 use crate::output::{escaped, escaped_with_styles};
 
-/// How often an unchanged stage is told again where nothing can be drawn in place.
+/// Interval between lines about an unchanged stage, if the output is not a terminal.
 const PLAIN_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Widest line that is drawn where the terminal does not say how wide it is.
+/// Used if the terminal's width is unknown.
 const WIDTH_DEFAULT: usize = 100;
 
-/// What is told of one thing where nothing can be drawn in place.
+/// One item's progress, for output that is not a terminal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Plain {
-    /// Which thing.
+    /// The item's name.
     pub about: String,
-    /// Where it stands. A new stage is told at once.
+    /// A change of stage is printed immediately.
     pub stage: String,
-    /// The figures of the stage, told now and then.
+    /// Progress within the stage, printed periodically.
     pub figures: String,
 }
 
-/// The screen. Draws nothing when told to be quiet.
+/// The destination of progress output.
 #[derive(Debug)]
 pub(crate) enum Screen {
-    /// A terminal: the last lines are drawn again and again.
+    /// A terminal, whose last lines are redrawn.
     Live {
         /// Standard error.
         term: Term,
-        /// How many lines of the drawing are on it.
+        /// The number of lines in the previous frame.
         drawn: usize,
     },
     /// A file or a pipe.
@@ -39,7 +39,7 @@ pub(crate) enum Screen {
 }
 
 impl Screen {
-    /// Standard error, as it is.
+    /// Chooses the mode by whether standard error is a terminal.
     pub(crate) fn stderr() -> Self {
         let term = Term::stderr();
         if term.is_term() {
@@ -49,7 +49,7 @@ impl Screen {
         }
     }
 
-    /// Shows where things stand: `live` in place, or what is new in `plain`.
+    /// Redraws `live` on a terminal, and otherwise prints the changes in `plain`.
     pub(crate) fn draw(&mut self, live: &[String], plain: &[Plain]) {
         match self {
             Self::Live { term, drawn } => {
@@ -62,8 +62,8 @@ impl Screen {
                         truncate_str(&escaped_with_styles(line), width, "…")
                     );
                 }
-                // What is left of a longer drawing. One write for all, so that nothing flickers. Progress that
-                // cannot be shown must not stop the work that it is about.
+                // Erase the rest of a longer frame, and write once to avoid flicker. Errors are
+                // ignored, because progress output must not stop the work.
                 text += "\x1b[J";
                 term.move_cursor_up(*drawn).and_then(|()| term.write_str(&text)).ok();
                 *drawn = live.len();
@@ -77,7 +77,7 @@ impl Screen {
     }
 }
 
-/// Remembers what was told, and when.
+/// The last printed progress of each item, and its time.
 #[derive(Debug, Default)]
 pub(crate) struct PlainLines {
     told: HashMap<String, (Plain, Instant)>,
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_stage_is_told_at_once_and_figures_now_and_then() {
+    fn prints_new_stage_immediately_and_throttles_progress() {
         let mut lines = PlainLines::default();
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);

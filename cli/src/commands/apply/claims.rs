@@ -11,7 +11,7 @@ use tonic::Code;
 use super::Planned;
 use super::binding::{check_origin, is_in_reach, origin_in, origin_of_deployment, with_origin};
 use super::difference;
-use super::plan::{Applied, found};
+use super::plan::{Reconciler, found};
 use super::work::creation;
 use crate::commands::node::fan_out::{Outcomes, Show, together};
 use crate::failure::Failure;
@@ -19,14 +19,14 @@ use crate::files::manifests::metal3::RESOURCE_CLASS;
 use crate::files::manifests::{Claim, Machine, Usage, Wanted};
 use crate::output::json;
 
-/// The host that a claim has.
+/// The host allocated to a claim.
 struct Host {
     id: String,
     /// Whether its allocation is known to be the claim's.
     has_origin: bool,
 }
 
-impl Applied<'_> {
+impl Reconciler<'_> {
     /// The plan for a claim.
     pub(super) async fn plan_of(
         &self,
@@ -82,7 +82,7 @@ impl Applied<'_> {
         Ok(hosts)
     }
 
-    /// Finds a host for each claim, and deploys it. `plan` is what was shown.
+    /// Allocates and deploys a host for each claim. `plan` is the plan that the user has seen.
     pub(super) async fn claims(&self, wanted: &Wanted, plan: &[Planned]) -> Outcomes {
         let claims = &wanted.claims;
         let names: Vec<_> = claims.iter().map(|claim| claim.name.clone()).collect();
@@ -104,7 +104,7 @@ impl Applied<'_> {
         together(&names, work).await
     }
 
-    /// The claim's deployment, as what is wanted of the host that it has.
+    /// The desired state of the claim's host.
     async fn host_of(
         &self,
         claim: &Claim,
@@ -178,7 +178,7 @@ impl Applied<'_> {
     /// Takes a host that has the claim's labels, and is not in use according to `machines`.
     async fn allocate(&self, claim: &Claim, machines: &[Machine]) -> Result<String, Failure> {
         let client = &self.session.client;
-        // An earlier attempt that found none holds the name.
+        // A failed allocation from an earlier run may still hold the name.
         let request =
             DeleteAllocationRequest { allocation: claim.name.clone(), ..Default::default() };
         found(client.delete_allocation(request).await)?;
@@ -196,7 +196,7 @@ impl Applied<'_> {
             let count = hosts.len();
             return Err(none(&format!("none of {count} hosts has the labels of its hostSelector")));
         }
-        // Without candidates it would get any host.
+        // An empty candidate list would match any host.
         if candidate_nodes.is_empty() {
             let count = labelled.len();
             return Err(none(&format!("none of {count} hosts with its labels is available")));
@@ -228,7 +228,7 @@ fn manifest_of<'a>(host: &Node, machines: &'a [Machine]) -> Option<&'a Machine> 
     machines.iter().find(|machine| machine.name == *name)
 }
 
-/// Whether an allocation may have it.
+/// Whether the host can be allocated.
 fn is_offered(host: &Node) -> bool {
     host.status.as_ref().is_some_and(|status| {
         status.provision_state == "available"

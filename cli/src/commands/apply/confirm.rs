@@ -1,4 +1,4 @@
-//! Asks the person at the terminal before data is destroyed.
+//! Prompts for confirmation before data is destroyed.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
@@ -6,10 +6,9 @@ use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use crate::failure::Failure;
 use crate::output::escaped;
 
-/// Names that the question lists.
+/// Maximum number of names in the prompt.
 const NAMES_MAX: usize = 10;
 
-/// Longest answer that is read.
 const ANSWER_BYTES_MAX: u64 = 256;
 
 /// The terminal on which a person can answer, if there is one.

@@ -1,5 +1,5 @@
-//! What is to be done until a machine is as it is wanted. Pure: from the node as the API tells it. The first step is done, then it is
-//! looked again, so whoever begins in the middle goes on there.
+//! Computes the steps from a node's current state to its manifest, without I/O. The caller runs the
+//! first step and then recomputes, so an interrupted run can be resumed.
 
 use std::fmt;
 
@@ -13,30 +13,24 @@ use crate::arguments::to_proto;
 use crate::files::manifests::{Machine, Usage};
 use crate::output::json;
 
-/// Something to be done.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Step {
-    /// Enrol it.
     Create,
-    /// Change fields of its spec, by their paths.
+    /// Update these paths of the spec.
     Set(Vec<String>),
     /// Add a network interface.
     AddPort(String),
-    /// Let the work in progress end.
+    /// Wait for the running operation to end.
     Wait(String),
-    /// Take it under management.
     Manage,
-    /// Take it over with what runs on it.
+    /// Adopt the machine with its running system.
     Adopt,
-    /// Clean and offer it.
     Provide,
-    /// Put the deployment on it.
     Deploy(String),
-    /// Put the deployment on it in the place of another one.
+    /// Replace the current deployment.
     Rebuild(String),
     /// Return it to the deployment that a failed rebuild has left running.
     Revert,
-    /// Switch it on or off.
     Power(bool),
 }
 
@@ -58,10 +52,10 @@ impl fmt::Display for Step {
     }
 }
 
-/// What is left to be done, in order. `ports` are the addresses that the node has.
+/// The remaining steps, in order. `ports` are the node's current MAC addresses.
 ///
 /// # Errors
-/// In words, when it is in a state out of which nothing leads that is ours to do.
+/// If the node is in a state that `apply` may not move it out of.
 pub(super) fn steps(
     machine: &Machine,
     node: Option<&Node>,
@@ -88,7 +82,8 @@ pub(super) fn steps(
     let way = way(machine, node, state, verdict)?;
     let current = node.spec.clone().unwrap_or_default();
     let mut paths = changed(&wanted_spec(machine, node), &machine.named, &current);
-    // The first release did not store `bootMode: UEFI`. Its deployed hosts need it only for their next deployment.
+    // The first release did not store `bootMode: UEFI`. Its deployed hosts need it only for their
+    // next deployment.
     let stays_deployed =
         state == "active" && !way.iter().any(|step| matches!(step, Step::Rebuild(_)));
     if stays_deployed && adds_only_uefi(machine, &current) {
@@ -110,7 +105,8 @@ fn adds_only_uefi(machine: &Machine, current: &NodeSpec) -> bool {
         && capabilities_of(current).is_null()
 }
 
-/// The manifest's spec. A BareMetalHost speaks only of the boot settings among the capabilities, so the node keeps its others.
+/// The manifest's spec. A BareMetalHost sets only the boot capabilities, so the node keeps its
+/// others.
 pub(super) fn wanted_spec(machine: &Machine, node: &Node) -> NodeSpec {
     let mut spec = machine.spec.clone();
     if machine.verifies_certificate
@@ -127,7 +123,7 @@ pub(super) fn wanted_spec(machine: &Machine, node: &Node) -> NodeSpec {
     };
     let (wanted, _) = capabilities_of(&spec);
     let (current, as_stored) = capabilities_of(&node.spec.clone().unwrap_or_default());
-    // Our own kind names its fields, and means the whole value.
+    // A manifest of kind `Node` replaces the whole value of each field that it names.
     if wanted.is_empty() || !machine.named.is_empty() {
         return spec;
     }
@@ -146,7 +142,7 @@ pub(super) fn wanted_spec(machine: &Machine, node: &Node) -> NodeSpec {
     spec
 }
 
-/// From a state to the one that is wanted.
+/// The transitions from `state` to the desired state.
 fn way(
     machine: &Machine,
     node: &Node,
@@ -207,7 +203,7 @@ fn way(
             if is_rebuilt && status.can_revert && !machine.describes(&held.id) {
                 steps.insert(0, Step::Revert);
             }
-            // What failed may be half written, and is off on purpose.
+            // After a failed deployment the disk may be half written, so the machine stays off.
             if is_rebuilt || state == "active" {
                 let is_on = is_rebuilt || status.power_state == i32::from(PowerState::On);
                 steps.extend(machine.is_on.filter(|wanted| *wanted != is_on).map(Step::Power));
@@ -221,7 +217,7 @@ fn way(
         }
     };
     steps.extend(deploy());
-    // What was deployed is on.
+    // A deployment leaves the machine powered on.
     steps.extend(machine.is_on.filter(|on| !on && machine.deployment.is_some()).map(Step::Power));
     Ok(steps)
 }
@@ -233,13 +229,13 @@ pub(super) fn has_unadopted_system(node: &Node, state: &str) -> bool {
     state == "adopt failed" || (has_system && is_unprovided)
 }
 
-/// Why the deployment that is wanted failed, if that is what the node had last.
+/// The error, if the node's last deployment is the manifest's and has failed.
 pub(super) fn failure<'a>(machine: &Machine, node: &'a Node) -> Option<&'a str> {
     let status = node.status.as_ref().filter(|it| it.provision_state == "deploy failed")?;
     machine.describes(&status.deployment.as_ref()?.id).then_some(status.last_error.as_str())
 }
 
-/// A deployment in a word.
+/// A short label for a deployment.
 pub(super) fn what(spec: &DeploymentSpec) -> String {
     match &spec.image {
         Some(image) => image.source.clone(),
@@ -300,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_goes_all_the_way_from_wherever_it_is() {
+    fn plans_remaining_steps_from_any_state() {
         let all =
             ["enroll it", "take it under management", "clean and offer it", "deploy http://a/b"];
         assert_eq!(told(&machine(), None), all);
@@ -315,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_so_is_left_alone_and_what_is_not_spoken_of_stays() {
+    fn keeps_matching_and_omitted_fields() {
         let mut machine = machine();
         let mut node = node("active", "");
         let id = deployment_id::draw(machine.deployment.as_ref().unwrap()).to_string();
@@ -330,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_whose_deployment_failed_stays_off_until_it_has_another() {
+    fn keeps_failed_machine_off_until_redeployed() {
         let mut machine = machine();
         machine.is_on = Some(true);
         let mut node = node("deploy failed", "");
@@ -343,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_failure_of_what_is_wanted_is_told() {
+    fn reports_failure_only_for_desired_deployment() {
         let machine = machine();
         let mut node = node("deploy failed", "");
         node.status.as_mut().unwrap().last_error = "checksum is wrong".to_owned();
@@ -354,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn only_keys_that_differ_are_changed_and_secrets_cannot_be_told() {
+    fn updates_differing_keys_and_skips_masked_secrets() {
         let info = |pairs: &[(&str, &str)]| {
             let fields =
                 pairs.iter().map(|(key, value)| ((*key).to_owned(), to_proto(&(*value).into())));
@@ -366,7 +362,7 @@ mod tests {
         let mut node = node("available", "");
         let current = info(&[("redfish_password", MASK), ("redfish_address", "a"), ("other", "o")]);
         node.spec.as_mut().unwrap().driver_info = current;
-        // Another BMC is not sent the password of the one before it.
+        // A new BMC must not receive the previous BMC's password.
         let expected =
             ["change spec.driver_info.redfish_address, spec.driver_info.redfish_password"];
         assert_eq!(told(&machine, Some(&node)), expected);
@@ -375,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_left_an_object_of_the_manifest_is_a_difference() {
+    fn detects_key_removed_from_nested_object() {
         let spec = |spec: Value| from_json::<NodeSpec>(spec).unwrap();
         let wanted = spec(serde_json::json!({
             "extra": {"labels": {"rack": "8"}},
@@ -389,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_named_as_false_or_empty_is_a_difference_where_it_is_not() {
+    fn compares_explicit_false_and_empty_values() {
         let named = ["owner", "retired", "shard", "traits"].map(str::to_owned);
         let current = NodeSpec {
             owner: "ada".to_owned(),
@@ -405,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_api_adds_rewords_or_hides_is_no_difference() {
+    fn ignores_api_defaults_normalization_and_masks() {
         let spec = |spec: Value| from_json::<NodeSpec>(spec).unwrap();
         let wanted = spec(serde_json::json!({
             "traits": ["CUSTOM_B", "CUSTOM_A"],
@@ -432,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn a_system_is_overwritten_only_by_the_verdict_that_says_so() {
+    fn rebuilds_only_if_verdict_requires_it() {
         let mut machine = machine();
         let steps_in = |machine: &Machine, state, verdict| {
             steps(machine, Some(&node(state, "")), &machine.ports, &verdict)
@@ -452,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn an_untouched_system_is_compared_before_it_is_overwritten() {
+    fn compares_untouched_system_before_rebuild() {
         let mut node = node("deploy failed", "");
         node.status.as_mut().unwrap().can_revert = true;
         let steps = |verdict| steps(&machine(), Some(&node), &machine().ports, &verdict).unwrap();

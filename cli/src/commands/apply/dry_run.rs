@@ -14,7 +14,7 @@ use tonic::Code;
 
 use super::comparison::is_unknown_call;
 use super::difference::Step;
-use super::plan::{Applied, Look};
+use super::plan::{NodeDiff, Reconciler};
 use super::work;
 use crate::failure::Failure;
 use crate::files::manifests::{Claim, Machine, Wanted};
@@ -39,7 +39,7 @@ struct Trial {
     is_previewed: bool,
 }
 
-impl Applied<'_> {
+impl Reconciler<'_> {
     /// Fails with every refusal that a run would meet. Scripts rely on exit code 0 for a refused
     /// order on an enrolled node, as in version 0.2.0, so that case fails only if `is_strict`.
     pub(super) async fn check_plan(&self, wanted: &Wanted, is_strict: bool) -> Result<(), Failure> {
@@ -108,7 +108,7 @@ impl Applied<'_> {
     }
 
     async fn trial(&self, machine: &Machine) -> Result<Trial, Failure> {
-        let Look { node, steps, .. } = self.look(machine).await?;
+        let NodeDiff { node, steps, .. } = self.look(machine).await?;
         let status = node.as_ref().and_then(|it| it.status.as_ref());
         if status.is_some_and(|it| it.maintenance) && steps.contains(&Step::Manage) {
             let name = escaped(&machine.name);

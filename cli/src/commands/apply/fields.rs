@@ -58,7 +58,7 @@ pub(super) fn changed(wanted: &NodeSpec, named: &[String], current: &NodeSpec) -
             _ => {}
         }
     }
-    // Another BMC gets the manifest's secrets, not those of the one before it.
+    // A new BMC gets the manifest's secrets, not the previous BMC's.
     if paths.iter().any(|path| DESTINATION.contains(&path.as_str())) {
         let secrets = masked(current.driver_info.as_ref()).fields;
         let given = wanted.driver_info.iter().flat_map(|info| info.fields.keys());
@@ -110,7 +110,7 @@ pub(super) fn shares_secrets(wanted: &NodeSpec, current: &NodeSpec) -> bool {
         })
 }
 
-/// The keys of an object that hold a mask somewhere.
+/// The entries of an object that contain a masked secret at any depth.
 fn masked(object: Option<&Struct>) -> Struct {
     let fields = object.into_iter().flat_map(|object| &object.fields);
     let fields = fields.filter(|(_, value)| holds_mask(value));

@@ -1,5 +1,6 @@
-//! `bessemer apply`: machines and what runs on them as manifests say it, Metal3's or our own. Shows first what would be done; what is
-//! so already is left alone, and nothing is ever taken off a machine because a manifest does not speak of it.
+//! `bessemer apply`: reconciles nodes and deployments with Metal3 or Bessemer manifests. It prints
+//! the plan first, is idempotent, and never removes anything from a machine just because a manifest
+//! omits it.
 
 mod binding;
 mod claims;
@@ -21,7 +22,7 @@ use serde::Serialize;
 
 use self::binding::Occupant;
 use self::difference::Step;
-use self::plan::Applied;
+use self::plan::Reconciler;
 use crate::arguments::duration;
 use crate::commands::node::fan_out::report;
 use crate::commands::node::preview;
@@ -33,8 +34,8 @@ use crate::session::Session;
 /// `apply`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Apply {
-    /// Manifests in YAML or JSON: BareMetalHost, Metal3Machine, Metal3MachineTemplate and their Secrets, or Bessemer's kind
-    /// Node. Repeatable; `-` reads standard input.
+    /// Manifests in YAML or JSON: BareMetalHost, Metal3Machine, Metal3MachineTemplate and their
+    /// Secrets, or Bessemer's kind Node. Repeatable; `-` reads standard input.
     #[arg(short, long = "filename", value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
     /// Show the plan, and change nothing.
@@ -59,12 +60,12 @@ pub(crate) struct Apply {
     timeout: Option<Duration>,
 }
 
-/// What is to be done for one name.
+/// The plan for one node or claim.
 #[derive(Debug, Default, Serialize)]
 struct Planned {
     name: String,
     steps: Vec<String>,
-    /// Whether what runs on the machine is overwritten. It never is where this has not told so.
+    /// Whether the running system is overwritten. A run never rebuilds unless its plan says so.
     #[serde(skip)]
     is_rebuild: bool,
     #[serde(skip)]
@@ -114,11 +115,11 @@ impl Planned {
 }
 
 impl Apply {
-    /// Shows what differs, and mends it.
+    /// Prints the plan, and applies it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let mut wanted = Wanted::read(&manifest::read(&self.files)?)?;
         wanted.machines.iter_mut().for_each(|machine| machine.reinstalls = self.reinstall);
-        let applied = Applied {
+        let applied = Reconciler {
             session,
             timeout: self.timeout,
             reinstalls: self.reinstall,
@@ -149,7 +150,7 @@ impl Apply {
             }
             return Ok(());
         }
-        // Programs are told of the nodes, also where nothing is to be done.
+        // Machine-readable output lists the nodes even if nothing changes.
         if count == 0 && session.format.is_prose() {
             return applied.record_origins(&wanted).await;
         }
@@ -204,7 +205,7 @@ async fn bind_to_previews(
 fn show(format: Format, plan: &[Planned], is_dry_run: bool) -> Result<(), Failure> {
     match format {
         Format::Table | Format::Wide => {}
-        // What is done is told at the end, by the nodes.
+        // These formats print the resulting nodes at the end instead.
         Format::Json | Format::Yaml | Format::Name if !is_dry_run => return Ok(()),
         Format::Json | Format::Yaml => return format.data(&plan),
         Format::Name => {

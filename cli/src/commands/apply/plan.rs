@@ -19,11 +19,11 @@ use crate::files::manifests::{Machine, Usage};
 use crate::output::escaped;
 use crate::session::Session;
 
-/// Ports asked for at once: more than any machine has.
+/// Page size, larger than any machine's number of ports.
 const PORTS_MAX: u32 = 1000;
 
 /// A run of `apply`.
-pub(super) struct Applied<'a> {
+pub(super) struct Reconciler<'a> {
     pub(super) session: &'a Session,
     pub(super) timeout: Option<Duration>,
     pub(super) reinstalls: bool,
@@ -32,13 +32,13 @@ pub(super) struct Applied<'a> {
 }
 
 /// A node as it is now, and the steps that are left for it.
-pub(super) struct Look {
+pub(super) struct NodeDiff {
     pub(super) node: Option<Node>,
     pub(super) steps: Vec<Step>,
     verdict: Verdict,
 }
 
-/// None where there is nothing of that name.
+/// Maps `NotFound` to `None`.
 pub(super) fn found<T>(answer: Result<T, Error>) -> Result<Option<T>, Failure> {
     match answer {
         Ok(found) => Ok(Some(found)),
@@ -47,14 +47,14 @@ pub(super) fn found<T>(answer: Result<T, Error>) -> Result<Option<T>, Failure> {
     }
 }
 
-impl Applied<'_> {
+impl Reconciler<'_> {
     /// The steps that are left for a machine, and their plan under `name`.
     pub(super) async fn plan(
         &self,
         name: &str,
         machine: &Machine,
     ) -> Result<(Vec<Step>, Planned), Failure> {
-        let Look { node, steps, verdict } = self.look(machine).await?;
+        let NodeDiff { node, steps, verdict } = self.look(machine).await?;
         let mut planned = Planned::new(name, machine, &steps);
         planned.occupant = node.as_ref().map(Occupant::of);
         let node = node.unwrap_or_default();
@@ -108,7 +108,7 @@ impl Applied<'_> {
         Ok(())
     }
 
-    pub(super) async fn look(&self, machine: &Machine) -> Result<Look, Failure> {
+    pub(super) async fn look(&self, machine: &Machine) -> Result<NodeDiff, Failure> {
         let request = GetNodeRequest { node: machine.name.clone(), ..GetNodeRequest::default() };
         let mut node = found(self.session.client.get_node(request).await)?;
         let mut verdict = Verdict::None;
@@ -138,7 +138,7 @@ impl Applied<'_> {
         }
         let steps = difference::steps(machine, node.as_ref(), &ports, &verdict)
             .map_err(|reason| Failure::refused(format!("node {} {reason}", machine.name)))?;
-        Ok(Look { node, steps, verdict })
+        Ok(NodeDiff { node, steps, verdict })
     }
 
     /// Removes the masks of secrets that differ from our copy, so that the plan sets them.

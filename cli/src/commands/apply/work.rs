@@ -1,4 +1,4 @@
-//! Takes the steps of a plan: one step, then another look, for all machines at once.
+//! Executes a plan for all machines concurrently, and reads a node again after each step.
 
 use bessemer_client::{Error, Goal, Refusal};
 use bessemer_proto::v1::node_order::Action;
@@ -15,7 +15,7 @@ use super::Planned;
 use super::binding::{ORIGIN_KEY, Occupant, origin_in, with_origin};
 use super::comparison::is_unknown_call;
 use super::difference::{self, Step};
-use super::plan::{Applied, Look};
+use super::plan::{NodeDiff, Reconciler};
 use crate::commands::node::fan_out::{Outcomes, Show, poll_interval, together};
 use crate::commands::node::order::send;
 use crate::commands::node::wait::{follow, request_warnings, with_warning_hints, with_warnings};
@@ -23,11 +23,11 @@ use crate::commands::older_members;
 use crate::failure::Failure;
 use crate::files::manifests::{Machine, Usage, Wanted, deployment_id};
 
-/// Retries of a step whose node has changed between the look and the request.
+/// Retries of a step whose node has changed between the read and the request.
 const CONFLICTS_MAX: usize = 20;
 
-impl Applied<'_> {
-    /// Brings all machines to where they are wanted. `plan` is what was shown.
+impl Reconciler<'_> {
+    /// Reconciles all machines. `plan` is the plan that the user has seen.
     pub(super) async fn machines(&self, machines: &[Machine], plan: &[Planned]) -> Outcomes {
         let concerned =
             machines.iter().filter(|machine| !matches!(machine.usage, Usage::LeftAlone(_)));
@@ -44,7 +44,7 @@ impl Applied<'_> {
         together(&names, work).await
     }
 
-    /// Does the first step that is left, again and again.
+    /// Runs the first remaining step until none is left.
     pub(super) async fn bring(
         &self,
         machine: &Machine,
@@ -71,7 +71,7 @@ impl Applied<'_> {
         let mut conflicts = 0..CONFLICTS_MAX;
         let mut is_conflict = |it: &Refusal| it.code == Code::Aborted && conflicts.next().is_some();
         loop {
-            let Look { node, steps, .. } = Box::pin(self.look(machine)).await?;
+            let NodeDiff { node, steps, .. } = Box::pin(self.look(machine)).await?;
             let Some(step) = steps.into_iter().next() else {
                 let gone = || Failure::failed(format!("node {} is gone", machine.name));
                 let node = node.ok_or_else(gone)?;
@@ -310,7 +310,7 @@ fn check_step(
     Ok(())
 }
 
-/// A host without an image was provisioned by others.
+/// A host without an image was provisioned externally.
 fn adoption(mut request: DeployNodeRequest) -> DeployNodeRequest {
     let noop = || DeploymentSpec { deploy_interface: "noop".to_owned(), ..Default::default() };
     request.deployment.get_or_insert_with(noop);

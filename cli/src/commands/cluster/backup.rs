@@ -15,7 +15,7 @@ use tonic::Streaming;
 
 use crate::commands::event::chain::instant;
 use crate::failure::Failure;
-use crate::output::{Unfinished, fields, print, quantity};
+use crate::output::{AtomicFile, fields, print, quantity};
 use crate::session::Session;
 
 /// `bessemer cluster restore`.
@@ -34,9 +34,9 @@ pub(crate) struct Restore {
     address: String,
 }
 
-/// Writes a backup beside `file`, checks it, and only then gives it its name.
+/// Writes a backup to a temporary file, verifies it, and renames it to `file`.
 async fn save(client: &Client, file: &Path) -> Result<Header, Failure> {
-    let unfinished = Unfinished::beside(file)?;
+    let unfinished = AtomicFile::beside(file)?;
     receive(client.backup(BackupRequest {}).await?, &unfinished).await?;
     let header = check(unfinished.path()).await?;
     unfinished.finish()?;
@@ -66,7 +66,7 @@ pub(super) async fn write(session: &Session, file: &Path) -> Result<(), Failure>
 
 async fn receive(
     mut slices: Streaming<bessemer_proto::v1::BackupResponse>,
-    to: &Unfinished,
+    to: &AtomicFile,
 ) -> Result<(), Failure> {
     let mut out = to.create()?;
     loop {
@@ -80,7 +80,7 @@ async fn receive(
     out.sync_all().map_err(|error| to.broken(&error))
 }
 
-/// Reads what was written from beginning to end.
+/// Verifies the whole backup file.
 async fn check(file: &Path) -> Result<Header, Failure> {
     let path = file.to_owned();
     let checked = tokio::task::spawn_blocking(move || backup::verify(&path)).await;
@@ -115,7 +115,7 @@ pub(crate) fn at(header: &Header) -> String {
 }
 
 impl Restore {
-    /// Does it, without any server.
+    /// Runs offline, without contacting a member.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let Self { file, data_dir, member_id, address } = self;
         let actor = session.actor.clone();
@@ -148,7 +148,7 @@ impl Restore {
     }
 }
 
-/// What is wrong with what was given is refused; what breaks on the way has failed.
+/// Maps invalid input to a refusal, and runtime errors to a failure.
 pub(crate) fn refusal(error: &RestoreError) -> Failure {
     match error {
         RestoreError::Damaged(_) | RestoreError::NotEmpty { .. } | RestoreError::Address(_) => {

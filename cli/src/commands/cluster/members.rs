@@ -1,4 +1,4 @@
-//! Who takes part in the Raft group, and how a change of that is shown.
+//! Raft membership changes and their output.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -8,8 +8,8 @@ use crate::failure::{Exit, Failure};
 use crate::output::{Column, Format, View, json as message_json, print};
 use crate::session::Session;
 
-/// Pause between two looks at a member that catches up; the cluster itself waits a while before it refuses.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+/// Retry interval while a learner catches up. The server also waits before it refuses.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) const MEMBERS: View<Member> = View {
     columns: &[
@@ -49,7 +49,7 @@ pub(super) const MEMBERS: View<Member> = View {
     fields: |_, _| Vec::new(),
 };
 
-/// Promotes a member, and asks again while it catches up if that is wanted.
+/// Promotes a member. With `wait`, retries until it has caught up.
 pub(crate) async fn promote(
     client: &bessemer_client::Client,
     id: u64,
@@ -66,11 +66,11 @@ pub(crate) async fn promote(
         if timeout.is_some_and(|timeout| started.elapsed() >= timeout) {
             return Err(Failure::new(Exit::TimedOut, error.to_string()));
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The members after a change, and what was done.
+/// Prints the result of a membership change.
 pub(super) fn show(
     session: &Session,
     answer: &ChangeMembersResponse,

@@ -1,4 +1,4 @@
-//! `bessemer cluster`: members, conductors, the whole of the fleet, and backups of it.
+//! `bessemer cluster`: status, membership, settings and backups.
 
 pub(crate) mod backup;
 mod holds;
@@ -27,7 +27,6 @@ use crate::failure::Failure;
 use crate::output::{Format, fields, json as message_json, print};
 use crate::session::Session;
 
-/// What can be asked of the cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
     /// Show members, leader, conductors, versions, feature level and node counts by state.
@@ -58,7 +57,8 @@ pub(crate) enum ClusterCommand {
         /// Id of the member.
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
-        /// Remove the member even if that loses quorum; the cluster is then unavailable until enough voters return.
+        /// Remove the member even if that loses quorum; the cluster is then unavailable until
+        /// enough voters return.
         #[arg(long, help_heading = "Safety")]
         force: bool,
     },
@@ -75,7 +75,8 @@ pub(crate) enum ClusterCommand {
         /// Output file; an existing backup is replaced atomically.
         file: PathBuf,
     },
-    /// Restore a backup into the data directory of a new one-member cluster; the directory must not be in use.
+    /// Restore a backup into the data directory of a new one-member cluster; the directory must not
+    /// be in use.
     Restore(backup::Restore),
     /// Make a stopped member the only one, after the others were lost. On a host that `init` set
     /// up, use `init --recover`.
@@ -89,7 +90,6 @@ pub(crate) enum ClusterCommand {
 }
 
 impl ClusterCommand {
-    /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Status => status(session).await,
@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_report_is_read_from_top_to_bottom() {
+    fn formats_status_report() {
         let status = ClusterStatus {
             cluster_id: "c0ffee".into(),
             member_id: 1,

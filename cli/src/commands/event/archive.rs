@@ -1,13 +1,14 @@
-//! An exported history: an event a line, each its hash and its record as it is stored, byte for byte.
+//! The export format: one event per line, with its hash and the exact bytes of its stored record.
 //!
 //! ```text
 //! {"hash":"5f70bf18…","record":{"revision":1,"subject":"cluster",…}}
 //! ```
 //!
-//! Where the oldest events were kept no more, a line before them names the last of those: `{"after":"HASH@REVISION"}`.
+//! If the oldest events were pruned, a line before the events names the last pruned one:
+//! `{"after":"HASH@REVISION"}`.
 //!
-//! A first line `{"version":N}` names the format. Version 1 is written without it, because programs that check the hashes
-//! cut every line at fixed places.
+//! A first line `{"version":N}` names the format. Version 1 is written without it, because programs
+//! that check the hashes cut every line at fixed offsets.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
@@ -20,14 +21,14 @@ use crate::files::input;
 use bessemer_proto::v1::Event;
 use bessemer_wire::format_version::FormatVersion;
 
-/// Longest line: more than the largest event.
+/// Exceeds the size of the largest event.
 const LINE_BYTES_MAX: u64 = 64 << 20;
 
-/// What stands before the hash, between it and the record, and behind the record. Always the same: a parser that read
-/// the line as JSON would not give back the bytes that were hashed.
+/// The fixed text before the hash, between hash and record, and after the record. Parsing the line
+/// as JSON would not preserve the bytes that were hashed.
 const FRAME: [&str; 3] = ["{\"hash\":\"", "\",\"record\":", "}\n"];
 
-/// What stands before and behind the event that the first one follows.
+/// The fixed text around the reference to the last pruned event.
 const DROPPED_FRAME: [&str; 2] = ["{\"after\":\"", "\"}\n"];
 
 /// The first line of a history that does not begin with revision 1.
@@ -36,7 +37,7 @@ pub(super) fn dropped_line(dropped: &Witness) -> Vec<u8> {
     format!("{before}{dropped}{behind}").into_bytes()
 }
 
-/// An event's line, with its end.
+/// An event's line, including the newline.
 pub(super) fn line(event: &Event) -> Vec<u8> {
     let [before, between, behind] = FRAME.map(str::as_bytes);
     [before, hex::encode(&event.hash).as_bytes(), between, &event.record, behind].concat()
@@ -66,7 +67,7 @@ impl Archive {
         })
     }
 
-    /// The next event; none at the end.
+    /// Returns `None` at the end of the file.
     pub(super) fn next(&mut self) -> Result<Option<Event>, Failure> {
         let mut text = String::new();
         self.number += 1;
@@ -99,7 +100,7 @@ impl Archive {
         parse(&text).map(Some).map_err(|error| self.wrong(&error))
     }
 
-    /// What the first event follows, if older ones were kept no more. Told once, with that event.
+    /// The last pruned event, if any. Available once, after the first event has been read.
     pub(super) fn take_dropped(&mut self) -> Option<Witness> {
         self.dropped.take()
     }
@@ -144,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_gives_back_the_very_bytes_that_were_hashed() {
+    fn round_trips_hashed_bytes() {
         let record = r#"{"revision":7,"subject":"node/1","sequence":2,"at":1700000000000001,"actor":"a\"b","command_id":"c","event":{"type":"node.deleted","data":{"n":1.0,"e":1e2}}}"#;
         let text = format!("{{\"hash\":\"00ff\",\"record\":{record}}}\n");
         let event = parse(&text).unwrap();
@@ -154,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_before_a_history_that_begins_late_is_read_again() {
+    fn round_trips_pruned_history_marker() {
         let dropped = Witness { hash: "0f".repeat(32), revision: 7 };
         let line = String::from_utf8(dropped_line(&dropped)).unwrap();
         assert_eq!(parse_dropped(&line), Some(dropped));
@@ -162,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_line_is_refused() {
+    fn rejects_malformed_lines() {
         for wrong in [
             "",
             "{}\n",

@@ -1,4 +1,5 @@
-//! Checks a history: nothing missing, nothing altered. Pure, and on purpose independent of the code that writes it.
+//! Verifies that no event is missing or altered. Does no I/O, and is deliberately independent of
+//! the code that writes the history.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -10,10 +11,10 @@ use sha2::{Digest, Sha256};
 
 use super::record::Record;
 
-/// Checks events one by one, from the first that is kept.
+/// Verifies events in order, from the oldest retained one.
 #[derive(Debug, Default)]
 pub(crate) struct Chain {
-    /// The newest event that is kept no more, unless all are kept.
+    /// The last pruned event, if any.
     dropped: Option<Witness>,
     revision: u64,
     hash: [u8; 32],
@@ -21,104 +22,71 @@ pub(crate) struct Chain {
     sequences: HashMap<String, u64>,
 }
 
-/// What is wrong with an event.
+/// A verification failure.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("revision {revision}: {flaw}")]
-pub(crate) struct Broken {
-    /// Where the history stops being trustworthy.
+pub(crate) struct ChainError {
+    /// The first revision that cannot be trusted.
     pub revision: u64,
-    /// Why.
-    pub flaw: Flaw,
+    pub flaw: ChainErrorKind,
 }
 
-/// The ways in which an event can be wrong.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Flaw {
-    /// Another revision is where this one should be.
+pub(crate) enum ChainErrorKind {
+    /// The event does not have the expected revision.
     #[error("it is missing; revision {found} comes instead")]
-    Gap {
-        /// What came.
-        found: u64,
-    },
-    /// The record is not JSON of the form that all records have.
+    Gap { found: u64 },
+    /// The record is not JSON, or lacks the common fields.
     #[error("the record cannot be read: {reason}")]
-    Unreadable {
-        /// The parser's words.
-        reason: String,
-    },
-    /// The message says something else than the record that is hashed.
+    Unreadable { reason: String },
+    /// A field of the message differs from the hashed record.
     #[error("{field} is `{told}` but the record says `{recorded}`")]
-    Contradiction {
-        /// Of the message.
-        field: &'static str,
-        /// What the message says.
-        told: String,
-        /// What the record says.
-        recorded: String,
-    },
-    /// An event of the subject is missing or doubled.
+    Contradiction { field: &'static str, told: String, recorded: String },
+    /// An event of the subject is missing or duplicated.
     #[error("{subject} has sequence {found} where {expected} was due")]
-    Sequence {
-        /// What it is about.
-        subject: String,
-        /// What came.
-        found: u64,
-        /// What was due.
-        expected: u64,
-    },
-    /// The record, or one before it, is not what was stored.
+    Sequence { subject: String, found: u64, expected: u64 },
+    /// This record or an earlier one was altered.
     #[error("the hash is {told} but the records so far give {computed}")]
-    Hash {
-        /// What came with the event.
-        told: String,
-        /// What it should be.
-        computed: String,
-    },
-    /// The cluster tells of it and does not give it.
+    Hash { told: String, computed: String },
+    /// The cluster reports the revision, but does not return its event.
     #[error("it is missing, and nothing comes after it")]
     Missing,
-    /// History was rewritten after someone wrote its hash down.
+    /// The hash differs from the one in a witness.
     #[error("the hash was {witnessed} and is {computed}: history was rewritten")]
-    Rewritten {
-        /// What was written down.
-        witnessed: String,
-        /// What it is now.
-        computed: String,
-    },
+    Rewritten { witnessed: String, computed: String },
 }
 
 impl Chain {
-    /// For a history that begins after an event which is kept no more.
+    /// Starts a chain after a pruned event.
     pub(crate) fn after(dropped: Witness) -> Self {
         let mut hash = [0; 32];
-        // What is no hash breaks the chain at the next event.
+        // An invalid hash fails verification at the next event.
         hex::decode_to_slice(&dropped.hash, &mut hash).ok();
         let revision = dropped.revision;
         Self { dropped: Some(dropped), revision, hash, ..Self::default() }
     }
 
-    /// Checks the next event.
-    pub(crate) fn check(&mut self, event: &Event) -> Result<(), Broken> {
+    pub(crate) fn check(&mut self, event: &Event) -> Result<(), ChainError> {
         let revision = self.revision + 1;
-        self.check_at(revision, event).map_err(|flaw| Broken { revision, flaw })
+        self.check_at(revision, event).map_err(|flaw| ChainError { revision, flaw })
     }
 
-    fn check_at(&mut self, revision: u64, event: &Event) -> Result<(), Flaw> {
+    fn check_at(&mut self, revision: u64, event: &Event) -> Result<(), ChainErrorKind> {
         if event.revision != revision {
-            return Err(Flaw::Gap { found: event.revision });
+            return Err(ChainErrorKind::Gap { found: event.revision });
         }
-        let record =
-            Record::of(event).map_err(|error| Flaw::Unreadable { reason: error.to_string() })?;
+        let record = Record::of(event)
+            .map_err(|error| ChainErrorKind::Unreadable { reason: error.to_string() })?;
         agree(event, &record)?;
         let expected = match self.sequences.get(&event.subject) {
             Some(last) => last + 1,
             None if self.dropped.is_none() => 1,
-            // The subject may have had events that are kept no more.
+            // The subject's earlier events may have been pruned.
             None => event.sequence,
         };
         if event.sequence != expected {
             let subject = event.subject.clone();
-            return Err(Flaw::Sequence { subject, found: event.sequence, expected });
+            return Err(ChainErrorKind::Sequence { subject, found: event.sequence, expected });
         }
         let mut hasher = Sha256::new();
         hasher.update(self.hash);
@@ -126,7 +94,7 @@ impl Chain {
         let hash: [u8; 32] = hasher.finalize().into();
         if event.hash != hash.as_slice() {
             let (told, computed) = (hex::encode(&event.hash), hex::encode(hash));
-            return Err(Flaw::Hash { told, computed });
+            return Err(ChainErrorKind::Hash { told, computed });
         }
         self.sequences.insert(event.subject.clone(), expected);
         self.revision = revision;
@@ -134,42 +102,42 @@ impl Chain {
         Ok(())
     }
 
-    /// Compares the newest event with what someone wrote down of it.
-    pub(crate) fn compare(&self, witness: &Witness) -> Result<(), Broken> {
+    /// Compares the hash of the last verified event with a witness.
+    pub(crate) fn compare(&self, witness: &Witness) -> Result<(), ChainError> {
         let computed = self.tip();
         if witness.hash == computed {
             return Ok(());
         }
-        let flaw = Flaw::Rewritten { witnessed: witness.hash.clone(), computed };
-        Err(Broken { revision: self.revision, flaw })
+        let flaw = ChainErrorKind::Rewritten { witnessed: witness.hash.clone(), computed };
+        Err(ChainError { revision: self.revision, flaw })
     }
 
-    /// What is wrong when the next event does not come.
-    pub(crate) fn missing(&self) -> Broken {
-        Broken { revision: self.revision + 1, flaw: Flaw::Missing }
+    /// The error for a missing next event.
+    pub(crate) fn missing(&self) -> ChainError {
+        ChainError { revision: self.revision + 1, flaw: ChainErrorKind::Missing }
     }
 
-    /// The newest event that is kept no more, unless all are kept.
+    /// The last pruned event, if any.
     pub(crate) fn dropped(&self) -> Option<&Witness> {
         self.dropped.as_ref()
     }
 
-    /// The revision from which on events were checked.
+    /// The first verified revision.
     pub(crate) fn first(&self) -> u64 {
         self.dropped().map_or(0, |dropped| dropped.revision) + 1
     }
 
-    /// How many events were found right.
+    /// The number of verified events.
     pub(crate) fn count(&self) -> u64 {
         self.revision + 1 - self.first()
     }
 
-    /// The newest revision that was found right.
+    /// The last verified revision.
     pub(crate) fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// What was found right, in words.
+    /// Describes the verified range.
     pub(crate) fn extent(&self) -> String {
         match self.first() {
             1 => format!("{} events", self.count()),
@@ -177,21 +145,25 @@ impl Chain {
         }
     }
 
-    /// Hash of the newest event that was found right, in hexadecimal.
+    /// Hash of the last verified event, in hexadecimal.
     pub(crate) fn tip(&self) -> String {
         hex::encode(self.hash)
     }
 }
 
-/// Compares what the message says with the record, which alone is hashed.
-fn agree(event: &Event, record: &Record) -> Result<(), Flaw> {
+/// Compares the message's fields with the record, because only the record is hashed.
+fn agree(event: &Event, record: &Record) -> Result<(), ChainErrorKind> {
     fn same(
         field: &'static str,
         told: impl fmt::Display,
         recorded: impl fmt::Display,
-    ) -> Result<(), Flaw> {
+    ) -> Result<(), ChainErrorKind> {
         let (told, recorded) = (told.to_string(), recorded.to_string());
-        if told == recorded { Ok(()) } else { Err(Flaw::Contradiction { field, told, recorded }) }
+        if told == recorded {
+            Ok(())
+        } else {
+            Err(ChainErrorKind::Contradiction { field, told, recorded })
+        }
     }
     same("revision", event.revision, record.revision)?;
     same("subject", &event.subject, &record.subject)?;
@@ -202,18 +174,17 @@ fn agree(event: &Event, record: &Record) -> Result<(), Flaw> {
     same("type", &event.r#type, &record.event.kind)
 }
 
-/// A time that is kept in microseconds since 1970.
+/// Converts microseconds since the Unix epoch.
 pub(crate) fn instant(micros: u64) -> Timestamp {
     // Both fit: a quotient of u64 by a million, and a remainder below a billion.
     Timestamp { seconds: (micros / 1_000_000) as i64, nanos: (micros % 1_000_000 * 1000) as i32 }
 }
 
-/// A revision and the hash that it had when someone wrote it down.
+/// A revision and its hash, as recorded at an earlier time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Witness {
     /// In lower case hexadecimal.
     pub hash: String,
-    /// Where in the history.
     pub revision: u64,
 }
 
@@ -277,7 +248,7 @@ mod tests {
         events
     }
 
-    fn verify(events: &[Event]) -> Result<Chain, Broken> {
+    fn verify(events: &[Event]) -> Result<Chain, ChainError> {
         let mut chain = Chain::default();
         for event in events {
             chain.check(event)?;
@@ -285,14 +256,14 @@ mod tests {
         Ok(chain)
     }
 
-    fn flaw(events: &[Event], at: u64) -> Flaw {
+    fn flaw(events: &[Event], at: u64) -> ChainErrorKind {
         let broken = verify(events).unwrap_err();
         assert_eq!(broken.revision, at);
         broken.flaw
     }
 
     #[test]
-    fn an_untouched_history_is_right_to_its_tip() {
+    fn verifies_intact_history() {
         let events = history(9);
         let chain = verify(&events).unwrap();
         assert_eq!(chain.revision(), 9);
@@ -300,15 +271,15 @@ mod tests {
     }
 
     #[test]
-    fn one_changed_bit_of_a_record_is_found_where_it_is() {
+    fn locates_flipped_bit() {
         let mut events = history(9);
         let text = String::from_utf8(events[4].record.to_vec()).unwrap();
         events[4].record = text.replace(r#""data":{}"#, r#""data":{"a":1}"#).into();
-        assert!(matches!(flaw(&events, 5), Flaw::Hash { .. }));
+        assert!(matches!(flaw(&events, 5), ChainErrorKind::Hash { .. }));
     }
 
     #[test]
-    fn a_record_replaced_with_its_hash_breaks_the_next() {
+    fn detects_rehashed_record_at_next_event() {
         let mut events = history(9);
         let text = String::from_utf8(events[4].record.to_vec()).unwrap();
         let record = text.replace(r#""data":{}"#, r#""data":{"a":1}"#);
@@ -316,23 +287,23 @@ mod tests {
         let hash = Sha256::new().chain_update(before).chain_update(&record).finalize();
         events[4].record = record.into();
         events[4].hash = hash.to_vec().into();
-        assert!(matches!(flaw(&events, 6), Flaw::Hash { .. }));
+        assert!(matches!(flaw(&events, 6), ChainErrorKind::Hash { .. }));
     }
 
     #[test]
-    fn a_missing_event_is_a_gap() {
+    fn reports_missing_event_as_gap() {
         let mut events = history(9);
         events.remove(3);
-        assert_eq!(flaw(&events, 4), Flaw::Gap { found: 5 });
+        assert_eq!(flaw(&events, 4), ChainErrorKind::Gap { found: 5 });
     }
 
     #[test]
-    fn a_history_that_begins_late_is_a_gap() {
-        assert_eq!(flaw(&history(9)[1..], 1), Flaw::Gap { found: 2 });
+    fn reports_missing_start_as_gap() {
+        assert_eq!(flaw(&history(9)[1..], 1), ChainErrorKind::Gap { found: 2 });
     }
 
     #[test]
-    fn a_history_without_its_oldest_events_is_checked_from_the_hash_before_the_first() {
+    fn verifies_pruned_history_from_previous_hash() {
         let events = history(9);
         let before = Witness { hash: hex::encode(&events[3].hash), revision: 4 };
         let mut chain = Chain::after(before.clone());
@@ -340,7 +311,7 @@ mod tests {
         assert_eq!(chain.extent(), "5 events from revision 5 on");
         let other = Witness { hash: "no hash".into(), ..before };
         let broken = Chain::after(other).check(&events[4]).unwrap_err();
-        assert!(matches!(broken.flaw, Flaw::Hash { .. }), "{broken}");
+        assert!(matches!(broken.flaw, ChainErrorKind::Hash { .. }), "{broken}");
     }
 
     #[test]
@@ -357,14 +328,14 @@ mod tests {
             let mut events = history(4);
             tamper(&mut events[2]);
             match flaw(&events, 3) {
-                Flaw::Contradiction { field, .. } => assert_eq!(field, name),
+                ChainErrorKind::Contradiction { field, .. } => assert_eq!(field, name),
                 other => panic!("{name}: {other}"),
             }
         }
     }
 
     #[test]
-    fn a_subject_that_skips_a_number_is_found_though_the_hashes_agree() {
+    fn detects_sequence_gap_despite_valid_hashes() {
         let mut events = history(2);
         let text = String::from_utf8(events[1].record.to_vec()).unwrap();
         let record = text.replace(r#""sequence":1"#, r#""sequence":2"#);
@@ -372,28 +343,31 @@ mod tests {
         events[1].sequence = 2;
         events[1].record = record.into();
         events[1].hash = hash.to_vec().into();
-        let expected = Flaw::Sequence { subject: "node/0".into(), found: 2, expected: 1 };
+        let expected = ChainErrorKind::Sequence { subject: "node/0".into(), found: 2, expected: 1 };
         assert_eq!(flaw(&events, 2), expected);
     }
 
     #[test]
-    fn a_record_that_is_no_record_is_told_as_such() {
+    fn reports_unreadable_record() {
         let mut events = history(3);
         events[1].record = b"not json".to_vec().into();
-        assert!(matches!(flaw(&events, 2), Flaw::Unreadable { .. }));
+        assert!(matches!(flaw(&events, 2), ChainErrorKind::Unreadable { .. }));
     }
 
     #[test]
-    fn a_history_rewritten_from_its_beginning_is_told_by_a_witness() {
+    fn detects_rewritten_history_by_witness() {
         let mut chain = verify(&history(5)).unwrap();
         let witness = Witness { hash: chain.tip(), revision: 5 };
         assert_eq!(chain.compare(&witness), Ok(()));
         chain.hash[0] ^= 1;
-        assert!(matches!(chain.compare(&witness).unwrap_err().flaw, Flaw::Rewritten { .. }));
+        assert!(matches!(
+            chain.compare(&witness).unwrap_err().flaw,
+            ChainErrorKind::Rewritten { .. }
+        ));
     }
 
     #[test]
-    fn a_witness_is_a_hash_at_a_revision() {
+    fn parses_witness() {
         let hash = "AB".repeat(32);
         let witness: Witness = format!("{hash}@17").parse().unwrap();
         assert_eq!(witness, Witness { hash: hash.to_lowercase(), revision: 17 });

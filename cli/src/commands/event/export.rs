@@ -1,4 +1,4 @@
-//! `event export`: all of history in a file, for archives and auditors.
+//! `event export`: writes the event history to a file, for archives and audits.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::chain::Chain;
 use super::{archive, history};
 use crate::failure::Failure;
-use crate::output::{Unfinished, print};
+use crate::output::{AtomicFile, print};
 use crate::progress::Screen;
 use crate::session::Session;
 
@@ -21,21 +21,19 @@ pub(crate) struct Export {
     file: PathBuf,
 }
 
-/// What was exported.
 #[derive(Debug, Serialize)]
 struct Exported {
     file: PathBuf,
     events: u64,
-    /// Older events are kept no more.
+    /// Older events have been pruned.
     first_revision: u64,
-    /// Of the newest event, in hexadecimal.
+    /// Hash of the newest event, in hexadecimal.
     hash: String,
 }
 
 impl Export {
-    /// Reads all of history, checks it on the way, and writes it.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let unfinished = Unfinished::beside(&self.file)?;
+        let unfinished = AtomicFile::beside(&self.file)?;
         let mut out = unfinished.create()?;
         let chain = export_history(&session.client, &mut out).await?;
         out.sync_all().map_err(|error| unfinished.broken(&error))?;
@@ -58,7 +56,7 @@ impl Export {
     }
 }
 
-/// Writes all of history, checked on the way. Answers the chain that it ends.
+/// Verifies the history while writing it, and returns the verified chain.
 pub(crate) async fn export_history(client: &Client, out: &mut File) -> Result<Chain, Failure> {
     let failed = |error: io::Error| Failure::failed(format!("cannot write the history: {error}"));
     let (mut out, mut screen) = (BufWriter::new(out), Screen::stderr());

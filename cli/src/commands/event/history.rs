@@ -1,4 +1,4 @@
-//! All of history, read and checked on this side: from a cluster, or from a file that was exported.
+//! Reads the history from a cluster or an export, and verifies it on the client.
 
 use std::path::Path;
 
@@ -7,18 +7,18 @@ use bessemer_proto::v1::{Event, GetStatusRequest, ListEventsRequest};
 use bessemer_wire::ErrorCode;
 
 use super::archive::Archive;
-use super::chain::{Broken, Chain, Witness};
+use super::chain::{Chain, ChainError, Witness};
 use crate::failure::Failure;
 use crate::progress::{Plain, Screen, bar};
 
-/// Events asked for at once; the API's limit.
+/// The API's maximum page size.
 const PAGE_SIZE: u32 = 1000;
 
-/// Cells of the bar.
+/// In terminal columns.
 const BAR_WIDTH: usize = 30;
 
-/// Gives every event that is kept, up to the revision that the cluster has now, to `take`, once it is known to be right, with
-/// the chain that it ends.
+/// Verifies each retained event up to the cluster's current revision, and then passes it to `take`
+/// with the chain so far.
 pub(super) async fn of_cluster(
     client: &Client,
     screen: &mut Screen,
@@ -63,7 +63,7 @@ pub(super) async fn of_cluster(
     Ok(chain)
 }
 
-/// The same with the events of a file, up to its end or to `until`.
+/// Like [`of_cluster`], but reads an export, up to its end or to `until`.
 pub(super) fn of_file(
     path: &Path,
     until: Option<u64>,
@@ -92,7 +92,7 @@ fn cannot_verify(reason: &str) -> Failure {
     )
 }
 
-pub(super) fn broken(error: &Broken) -> Failure {
+pub(super) fn broken(error: &ChainError) -> Failure {
     Failure::failed(format!("history is broken at {error}")).hint(
         "do not trust what follows it; another member may hold the right one: \
          ask each with --api",

@@ -19,7 +19,6 @@ pub(crate) use verify::verify;
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// What can be asked of the history.
 #[derive(Debug, Subcommand)]
 pub(crate) enum EventCommand {
     /// Print events as they happen
@@ -33,7 +32,6 @@ pub(crate) enum EventCommand {
 }
 
 impl EventCommand {
-    /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Tail(tail) => tail.run(session).await,

@@ -1,4 +1,4 @@
-//! Stored records as this program reads them: the fields that every record has, whatever its kind.
+//! The fields that all stored records share.
 
 use bessemer_proto::v1::Event;
 use bessemer_wire::mask;
@@ -8,41 +8,35 @@ use serde_json::Value;
 /// A stored record.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub(crate) struct Record {
-    /// Place in the cluster's history.
+    /// Position in the cluster's history.
     pub revision: u64,
-    /// What it is about.
     pub subject: String,
-    /// Place in the subject's history.
+    /// Position in the subject's history.
     pub sequence: u64,
     /// Microseconds since the Unix epoch.
     pub at: u64,
-    /// Who caused it.
     pub actor: String,
-    /// By which command.
     pub command_id: String,
-    /// What happened.
     pub event: Fact,
 }
 
-/// The kind of event and its own data.
+/// An event's type and payload.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub(crate) struct Fact {
     /// Stable name.
     #[serde(rename = "type")]
     pub kind: String,
-    /// What the kind has.
     #[serde(default)]
     pub data: Value,
 }
 
 impl Record {
-    /// Reads the bytes of an event.
     pub(crate) fn of(event: &Event) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(&event.record)
     }
 }
 
-/// The data for a screen or a log, where a secret would stay: masked.
+/// Masks secrets, which would otherwise end up in terminals and logs.
 fn masked(data: Value) -> Value {
     match data {
         Value::Object(object) => Value::Object(mask::masked(&object)),
@@ -50,7 +44,7 @@ fn masked(data: Value) -> Value {
     }
 }
 
-/// An event for programs to read: the message's fields, with the record's own data in place of its bytes.
+/// An event in machine-readable output, with the parsed payload instead of the record's bytes.
 #[derive(Debug, Serialize)]
 pub(crate) struct Printed<'a> {
     revision: u64,
@@ -65,7 +59,7 @@ pub(crate) struct Printed<'a> {
 }
 
 impl<'a> Printed<'a> {
-    /// Of an event. Data that does not parse is null; `event verify` is what tells.
+    /// A payload that does not parse becomes null; `event verify` reports it.
     pub(crate) fn new(event: &'a Event) -> Self {
         Self {
             revision: event.revision,

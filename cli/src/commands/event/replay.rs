@@ -1,4 +1,4 @@
-//! `event replay`: what the cluster was like at a revision, worked out anew from an exported history alone.
+//! `event replay`: rebuilds the cluster's state at a revision from an export.
 
 use std::path::PathBuf;
 
@@ -25,7 +25,7 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
-    /// Checks the history, folds it, and prints the nodes. Asks no cluster.
+    /// Verifies and folds the history, and prints the nodes. Contacts no cluster.
     pub(super) fn run(self, session: &Session) -> Result<(), Failure> {
         let mut state = State::default();
         let chain = history::of_file(&self.file, self.at_revision, |chain, event| {
@@ -53,7 +53,7 @@ impl Replay {
     }
 }
 
-/// An event whose place and hash have been checked.
+/// Decodes an event whose position and hash have been verified.
 fn sealed(event: &Event) -> Result<SealedEvent, Failure> {
     let unknown = |reason: String| {
         Failure::failed(format!("event {} cannot be replayed: {reason}", event.revision))

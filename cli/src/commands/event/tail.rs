@@ -29,7 +29,7 @@ impl Tail {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let mut node = self.node;
         if !node.is_empty() && node.parse::<NodeId>().is_err() {
-            // The stream is opened again now and then, and by then another node may have the name.
+            // Filter by id, because another node may have the name when the stream reconnects.
             let request = GetNodeRequest { node, ..GetNodeRequest::default() };
             let found = Box::pin(session.client.get_node(request)).await?;
             node = found.metadata.unwrap_or_default().id;
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_is_one_line_of_text_or_json() {
+    fn formats_event_as_one_line() {
         let record = r#"{"revision":7,"subject":"node/1","sequence":2,"at":0,"actor":"ada",
             "command_id":"c","event":{"type":"node.power_changed","data":{"state":"on"}}}"#;
         let event = Event {

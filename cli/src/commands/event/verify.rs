@@ -1,4 +1,4 @@
-//! `event verify`: reads all of history and checks it on this side.
+//! `event verify`: verifies the whole history on the client.
 
 use std::path::PathBuf;
 
@@ -24,19 +24,19 @@ pub(crate) struct Verify {
     file: Option<PathBuf>,
 }
 
-/// A history that was found right.
+/// Summary of a verified history.
 #[derive(Debug, Serialize)]
 pub(crate) struct Verified {
-    /// How many events it has.
     pub events: u64,
-    /// The first of them; older ones are kept no more.
+    /// Older events have been pruned.
     pub first_revision: u64,
-    /// Hash of the newest one, in hexadecimal. Written down, it is a witness of all before it.
+    /// Hash of the newest event, in hexadecimal. It covers all earlier events, so it can serve as a
+    /// witness.
     pub hash: String,
 }
 
 impl Verify {
-    /// Checks it and says so; the first event that is wrong ends it.
+    /// Fails at the first invalid event.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let Self { witnesses, file } = self;
         let take = |chain: &Chain, event: &Event| compare(&witnesses, chain, event);

@@ -3,7 +3,7 @@
 use bessemer_domain::model::node::SystemIdentity;
 use bessemer_proto::v1::{AcceptMachineRequest, Node};
 
-use super::fan_out::{Asked, Change};
+use super::fan_out::{Change, NodeRequest};
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -21,7 +21,7 @@ pub(crate) struct AcceptMachine {
 
 impl AcceptMachine {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let ask = async |asked: Asked| {
+        let ask = async |asked: NodeRequest| {
             let mut request = AcceptMachineRequest::default();
             request.command_id = asked.command_id;
             request.node = asked.node;

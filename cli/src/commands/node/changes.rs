@@ -1,5 +1,4 @@
-//! `node changes`: what was found to be another one in a machine, from one inspection to the next: a disk, a memory module, a version
-//! of firmware, a setting.
+//! `node changes`: differences in disks, memory, firmware and settings between inspections.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +12,7 @@ use crate::failure::Failure;
 use crate::output::{Table, print, quantity};
 use crate::session::Session;
 
-/// Events that tell what a machine is made of, and where in them.
+/// The event types that describe hardware, each with the key of its payload.
 const FINDINGS: [(&str, &str); 2] =
     [("node.inventory_recorded", "inventory"), ("node.firmware_recorded", "firmware")];
 
@@ -24,7 +23,6 @@ pub(crate) struct Changes {
     node: String,
 }
 
-/// Something that is not as it was.
 #[derive(Debug, PartialEq, Serialize)]
 struct Change {
     at: String,
@@ -35,7 +33,6 @@ struct Change {
 }
 
 impl Changes {
-    /// Reads all that was found and prints what differs.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let changes = changes(&of_node(&session.client, &self.node).await?);
         if session.format.is_data() {
@@ -84,7 +81,8 @@ fn found(event: &Event, key: &str) -> Option<Value> {
     Some(Record::of(event).ok()?.event.data.get_mut(key)?.take())
 }
 
-/// Every value by its path. What has a name is known by that, not by its place, which may change for no reason.
+/// Collects all values by path. List items with a name are keyed by it, because their order is not
+/// stable.
 fn flatten(path: &str, value: &Value, into: &mut BTreeMap<String, String>) {
     let below = |key: &str| if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") };
     match value {
@@ -119,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_between_two_inspections_is_told_by_name_not_by_place() {
+    fn matches_items_by_name_not_position() {
         let inventory = |disks: Value| json!({"inventory": {"memory_bytes": 1, "disks": disks}});
         let events = [
             event(

@@ -1,4 +1,4 @@
-//! What is shown of nodes, in tables and one by one. Pure.
+//! The table columns and detail fields of nodes.
 
 use std::time::SystemTime;
 
@@ -9,7 +9,6 @@ use serde_json::Value;
 use super::steps;
 use crate::output::{Column, View, json, quantity};
 
-/// Nodes.
 pub(crate) const NODES: View<Node> = View {
     columns: &[
         Column { title: "NAME", wide: false, cell: |node, _| super::label(node).to_owned() },
@@ -72,7 +71,7 @@ fn power(node: &Node) -> String {
     }
 }
 
-/// The running step, and how much of it is done where that is known.
+/// The running step, and its progress if known.
 fn progress(node: &Node) -> String {
     let status = status(node);
     if let Some(turn) = status.progress.as_ref().and_then(|progress| progress.turn) {
@@ -87,7 +86,7 @@ fn progress(node: &Node) -> String {
     }
 }
 
-/// The last part of the source's path: what people call the image.
+/// The last path segment of the image's source.
 fn image(node: &Node) -> String {
     let deployment = status(node).deployment.as_ref();
     let source = deployment
@@ -206,7 +205,7 @@ fn array(array: &bessemer_proto::v1::RaidArray) -> String {
     .to_owned()
 }
 
-/// A mark and why it is there; nothing where it is not.
+/// Formats a flag with its reason. Empty if the flag is unset.
 fn marked(is_set: bool, reason: &str) -> String {
     match (is_set, reason) {
         (false, _) => String::new(),
@@ -224,7 +223,7 @@ const fn cleaning(spec: &NodeSpec) -> &'static str {
     }
 }
 
-/// An interface that was chosen, or the one there is without a choice.
+/// The configured interface, or else the default.
 fn chosen(chosen: &str, default: &str) -> String {
     if chosen.is_empty() { format!("{default} (by default)") } else { chosen.to_owned() }
 }
@@ -255,7 +254,7 @@ fn claim(claim: &Claim) -> String {
     format!("{}, epoch {}", claim.conductor_id, claim.epoch)
 }
 
-/// One key a line.
+/// Formats an object with one key per line.
 fn object(object: Option<&Value>) -> String {
     let Some(Value::Object(object)) = object else { return String::new() };
     let lines = object.iter().map(|(key, value)| match value.as_str() {
@@ -343,7 +342,7 @@ fn inventory(status: &NodeStatus) -> String {
     lines.join("\n")
 }
 
-/// `on`, `off`, or nothing while it is not known.
+/// `on`, `off`, or empty if unknown.
 pub(crate) fn power_word(power: PowerState) -> &'static str {
     match power {
         PowerState::Unspecified => "",
@@ -414,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_reads_at_a_glance() {
+    fn formats_node_list() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1192);
         let table = NODES.table(&nodes(), false, now).render();
         let expected = "\
@@ -426,7 +425,7 @@ m1        deploy failed   off       -                3m        -                
     }
 
     #[test]
-    fn the_wide_list_has_the_id_and_keeps_the_error_last() {
+    fn wide_list_has_id_and_error_last() {
         let table = NODES.table(&nodes(), true, SystemTime::UNIX_EPOCH).render();
         let headings = table.lines().next().unwrap();
         assert!(headings.contains("ID") && headings.ends_with("LAST ERROR"), "{headings}");

@@ -8,7 +8,7 @@ use bessemer_proto::v1::{
     AnacondaOptions, BootcOptions, DeployNodeRequest, DeploymentSpec, ImageSpec,
 };
 
-use super::fan_out::{Asked, Verb};
+use super::fan_out::{NodeRequest, Verb};
 use super::order::Order;
 use crate::arguments::KeyValue;
 use crate::commands::image_argument::{ImageDigest, image_spec};
@@ -22,11 +22,12 @@ use crate::session::Session;
 /// `node deploy`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Deploy {
-    /// URL, file, UUID of a Glance image, or name or id of a prepared image. A file that the image cache cannot read is uploaded
+    /// URL, file, UUID of a Glance image, or name or id of a prepared image. A file that the image
+    /// cache cannot read is uploaded
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
     image: Option<String>,
-    /// Clean a `manageable` node first, which erases its disks once the deployment is checked. Waits
-    /// for the cleaning, also without --wait
+    /// Clean a `manageable` node first, which erases its disks once the deployment is checked.
+    /// Waits for the cleaning, also without --wait
     #[arg(long, group = "waits")]
     provide: bool,
     /// With --provide, return once the request is recorded
@@ -64,7 +65,8 @@ pub(crate) struct Reset {
 /// `node adopt`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Adopt {
-    /// The image that the machine runs, used by a later rebuild: URL, path, or name or id of a prepared image.
+    /// The image that the machine runs, used by a later rebuild: URL, path, or name or id of a
+    /// prepared image.
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
     image: Option<String>,
     #[command(flatten)]
@@ -73,15 +75,17 @@ pub(crate) struct Adopt {
     verb: Verb,
 }
 
-/// All of a deployment but node and image.
+/// The deployment options other than the node and the image.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DeploymentArguments {
     #[command(flatten)]
     digest: ImageDigest,
-    /// `local`: through the image cache; `http`: the agent downloads an HTTP source itself; `swift`: also a Glance image, by a temporary URL. Default: the node's, or the site's
+    /// `local`: through the image cache; `http`: the agent downloads an HTTP source itself;
+    /// `swift`: also a Glance image, by a temporary URL. Default: the node's, or the site's
     #[arg(long, default_value = "", hide_default_value = true, help_heading = "Image")]
     image_download_source: String,
-    /// `direct`, `custom-agent`, `ramdisk`, `ansible`, `bootc`, `anaconda`, `noop` or `autodetect`; the node's when not given
+    /// `direct`, `custom-agent`, `ramdisk`, `ansible`, `bootc`, `anaconda`, `noop` or `autodetect`;
+    /// the node's when not given
     #[arg(long, default_value = "", hide_default_value = true)]
     deploy_interface: String,
     /// URL of the ISO to boot, with `ramdisk`.
@@ -135,17 +139,19 @@ pub(crate) struct DeploymentArguments {
         allow_hyphen_values = true
     )]
     kernel_arguments: String,
-    /// Additional deploy steps: a list of {step, args, priority, limit_seconds} as JSON, YAML or a file. Priority 0
-    /// disables a step of the deploy interface.
+    /// Additional deploy steps: a list of {step, args, priority, limit_seconds} as JSON, YAML or a
+    /// file. Priority 0 disables a step of the deploy interface.
     #[arg(long, value_name = "FILE|JSON")]
     deploy_steps: Option<RequestedSteps>,
-    /// Trait that selects a deploy template; repeatable. Default: the traits of the node's allocation.
+    /// Trait that selects a deploy template; repeatable. Default: the traits of the node's
+    /// allocation.
     #[arg(long = "instance-trait", value_name = "TRAIT")]
     traits: Vec<String>,
     /// Root device hint, as in Ironic; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     root_device: Vec<RootDeviceHint>,
-    /// End the deployment only when the system has reported in, and show its address. Implies --wait
+    /// End the deployment only when the system has reported in, and show its address. Implies
+    /// --wait
     #[arg(long, group = "waits", help_heading = "Waiting")]
     pub(crate) wait_for_boot: bool,
     /// Timeout for the system to report in. The default gives way to a longer `boot_seconds`.
@@ -157,7 +163,7 @@ pub(crate) struct DeploymentArguments {
     config_drive: ConfigDriveArguments,
 }
 
-/// `KEY=VALUE` with the value as it is: hints are text.
+/// `KEY=VALUE` with an unparsed value, because hints are strings.
 #[derive(Debug, Clone)]
 pub(super) struct RootDeviceHint(pub(super) String, pub(super) String);
 
@@ -171,7 +177,6 @@ impl std::str::FromStr for RootDeviceHint {
 }
 
 impl Deploy {
-    /// Asks for it, and waits if told to.
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
         let spec =
             Some(self.details.uploaded(session, self.image.as_deref(), &mut self.order).await?);
@@ -195,13 +200,12 @@ pub(super) fn with_provide_hint(error: bessemer_client::Error) -> Failure {
 }
 
 impl Adopt {
-    /// Asks for it, and waits if told to.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         if self.details.wait_for_boot {
             return Err(Failure::refused("--wait-for-boot does not apply: adoption boots nothing"));
         }
         let spec = Some(self.details.spec(session, self.image.as_deref()).await?);
-        let ask = async |asked: Asked| {
+        let ask = async |asked: NodeRequest| {
             let node = session.client.adopt_node(request(asked, spec.clone())).await?;
             Ok((node, Goal::State("active")))
         };
@@ -210,7 +214,6 @@ impl Adopt {
 }
 
 impl Rebuild {
-    /// Asks for it, and waits if told to.
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
         let is_repeat = self.image.is_none() && self.details.is_bare();
         let spec = match is_repeat {
@@ -241,7 +244,6 @@ impl DeploymentArguments {
         Ok(spec)
     }
 
-    /// The request, with that image.
     pub(crate) async fn spec(
         &self,
         session: &Session,
@@ -337,7 +339,7 @@ fn read(argument: &str, path: &Path) -> Result<String, Failure> {
 }
 
 fn request(
-    Asked { node, command_id, version }: Asked,
+    NodeRequest { node, command_id, version }: NodeRequest,
     deployment: Option<DeploymentSpec>,
 ) -> DeployNodeRequest {
     DeployNodeRequest { command_id, node, version, deployment }

@@ -6,8 +6,8 @@ use bessemer_proto::v1::{
 use prost_types::FieldMask;
 use uuid::Uuid;
 
-use super::fan_out::{Asked, Change};
-use super::selection::Meant;
+use super::fan_out::{Change, NodeRequest};
+use super::selection::SelectedNodes;
 use super::spec::{SpecArguments, unset_path};
 use crate::arguments::Mutation;
 use crate::failure::Failure;
@@ -22,7 +22,8 @@ pub(crate) struct Create {
     /// Node UUID. Default: a random one.
     #[arg(long, value_name = "UUID")]
     id: Option<Uuid>,
-    /// MAC address of a network interface; repeatable. The agent looks up its node by these addresses.
+    /// MAC address of a network interface; repeatable. The agent looks up its node by these
+    /// addresses.
     #[arg(long = "port", value_name = "MAC")]
     ports: Vec<String>,
     #[command(flatten)]
@@ -32,7 +33,6 @@ pub(crate) struct Create {
 }
 
 impl Create {
-    /// Enrols it.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let node = session
             .client
@@ -64,10 +64,9 @@ pub(crate) struct Set {
 }
 
 impl Set {
-    /// Changes what was named.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let update = self.update()?;
-        let ask = async |Asked { node, command_id, version }| {
+        let ask = async |NodeRequest { node, command_id, version }| {
             let request = UpdateNodeRequest { command_id, node, version, ..update.clone() };
             Ok(session.client.update_node(request).await?)
         };
@@ -75,7 +74,7 @@ impl Set {
         self.change.each(session, ask, sentence).await
     }
 
-    /// What is to change, of whichever node.
+    /// The update request, without a node.
     fn update(&self) -> Result<UpdateNodeRequest, Failure> {
         if self.name.is_some() && self.change.selection.single().is_none() {
             return Err(Failure::refused("--name is of one node, and several may be meant"));
@@ -110,22 +109,23 @@ pub(crate) struct Delete {
 }
 
 impl Delete {
-    /// Removes them from management. Of several, those that are gone are listed as they were.
+    /// With several nodes, prints the last state of the deleted ones.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let delete = async |Asked { node, command_id, version }| {
+        let delete = async |NodeRequest { node, command_id, version }| {
             let request = DeleteNodeRequest { command_id, node, version };
             session.client.delete_node(request).await.map_err(Failure::from)
         };
         match self.change.meant_unallocated(session).await? {
             None => Ok(()),
-            // Not read before: a command that is sent again finds no node, and is answered all the same.
-            Some(Meant::One(node)) => {
+            // Do not read the node first: a retry with the same command id must succeed after it is
+            // gone.
+            Some(SelectedNodes::One(node)) => {
                 let what = format!("node {node}");
                 delete(self.change.asked(node)).await?;
                 session.deleted(&what)
             }
-            Some(Meant::Many(nodes)) => {
-                let read_and_delete = async |asked: Asked| {
+            Some(SelectedNodes::Many(nodes)) => {
+                let read_and_delete = async |asked: NodeRequest| {
                     let node = asked.node.clone();
                     let request = GetNodeRequest { node, ..GetNodeRequest::default() };
                     let node = session.client.get_node(request).await?;
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_unset_is_in_the_mask_and_not_in_the_spec() {
+    fn unset_adds_field_to_mask_only() {
         let arguments = ["--name", "m2", "--property", "a=1", "--unset", "properties.b"];
         let update = update(&arguments).unwrap();
         let mask = update.update_mask.unwrap().paths;
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_to_change_and_contradictions_are_refused() {
+    fn rejects_empty_and_conflicting_updates() {
         assert!(
             update(&[]).unwrap_err().to_string().starts_with("error: nothing to change\nhint:")
         );
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn several_nodes_do_not_get_one_name() {
+    fn rejects_name_for_several_nodes() {
         for nodes in ["m1 m2", "m[1-2]", "--select owner=x"] {
             let line = format!("set --name m3 {nodes}");
             let set = Line::parse_from(line.split(' ')).set;

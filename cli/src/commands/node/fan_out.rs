@@ -1,4 +1,5 @@
-//! One request for many nodes: asked of all of them, shown together, and told apart where it failed.
+//! Sends a request for each selected node, shows their combined progress, and reports failures per
+//! node.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -10,7 +11,7 @@ use futures::{StreamExt, stream};
 use tokio::sync::Semaphore;
 
 use super::columns::NODES;
-use super::selection::{Meant, REQUESTS_MAX, Selection};
+use super::selection::{REQUESTS_MAX, SelectedNodes, Selection};
 use super::steps;
 use super::wait::{
     POLL_INTERVAL, follow, is_awaited, print_warnings, request_warnings, settle,
@@ -22,16 +23,15 @@ use crate::output::quantity;
 use crate::progress::{Plain, Screen};
 use crate::session::Session;
 
-/// How often what many nodes do is drawn.
 const DRAW_INTERVAL: Duration = Duration::from_millis(200);
 
-/// By so much each node lengthens the interval in which all are read.
+/// The poll interval grows by this much per node.
 const POLL_INTERVAL_EACH: Duration = Duration::from_millis(2);
 
-/// Nodes that are drawn one by one; the others are counted.
+/// Maximum number of nodes with a progress line of their own; the rest are only counted.
 const DRAWN_MAX: usize = 16;
 
-/// What every verb takes.
+/// Options of the commands that start an operation.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Verb {
     #[command(flatten)]
@@ -40,7 +40,7 @@ pub(crate) struct Verb {
     pub(super) wait: Wait,
 }
 
-/// What every change of nodes takes, be there something to wait for or not.
+/// Options of all commands that change nodes.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Change {
     #[command(flatten)]
@@ -51,38 +51,39 @@ pub(crate) struct Change {
     mutation: Mutation,
 }
 
-/// What a request takes that is the caller's and differs by node.
+/// The request fields that differ per node.
 #[derive(Debug, Clone)]
-pub(super) struct Asked {
+pub(super) struct NodeRequest {
     pub(super) node: String,
     pub(super) command_id: String,
     pub(super) version: u64,
 }
 
 impl Verb {
-    /// Asks it of every node that is meant, and waits if told to. `ask` answers with the node and with what it is to come to.
+    /// Calls `ask` for each selected node, and waits if `--wait` is given. `ask` returns the node
+    /// and the goal to wait for.
     pub(super) async fn each(
         &self,
         session: &Session,
-        ask: impl AsyncFn(Asked) -> Result<(Node, Goal), Failure>,
+        ask: impl AsyncFn(NodeRequest) -> Result<(Node, Goal), Failure>,
     ) -> Result<(), Failure> {
         Box::pin(self.each_of(session, self.change.meant(session).await?, ask)).await
     }
 
-    /// The same for nodes that are resolved already.
+    /// Like [`Self::each`], for a selection that is already resolved.
     pub(super) async fn each_of(
         &self,
         session: &Session,
-        meant: Option<Meant>,
-        ask: impl AsyncFn(Asked) -> Result<(Node, Goal), Failure>,
+        meant: Option<SelectedNodes>,
+        ask: impl AsyncFn(NodeRequest) -> Result<(Node, Goal), Failure>,
     ) -> Result<(), Failure> {
         match meant {
             None => Ok(()),
-            Some(Meant::One(node)) => {
+            Some(SelectedNodes::One(node)) => {
                 let (node, goal) = ask(self.change.asked(node)).await?;
                 settle(session, node, &goal, &self.wait).await
             }
-            Some(Meant::Many(nodes)) => {
+            Some(SelectedNodes::Many(nodes)) => {
                 let interval = poll_interval(nodes.len());
                 let rested = async |(node, goal): (Node, Goal), show: Show<'_>| {
                     if !is_awaited(&node, &goal, &self.wait) {
@@ -106,21 +107,22 @@ impl Verb {
 }
 
 impl Change {
-    /// Makes a change that is done once it is answered, on every node that is meant. `sentence` tells people what became of a
-    /// single one.
+    /// Applies a synchronous change to each selected node. `sentence` describes the result for a
+    /// single node.
     pub(super) async fn each(
         &self,
         session: &Session,
-        ask: impl AsyncFn(Asked) -> Result<Node, Failure>,
+        ask: impl AsyncFn(NodeRequest) -> Result<Node, Failure>,
         sentence: impl Fn(&Node) -> String,
     ) -> Result<(), Failure> {
         match self.meant(session).await? {
             None => Ok(()),
-            Some(Meant::One(node)) => {
+            Some(SelectedNodes::One(node)) => {
                 let node = ask(self.asked(node)).await?;
                 super::answer(session.format, &node, &sentence(&node))
             }
-            // A text without its quotes ends as names: nothing is changed when one of them is none.
+            // The words of an unquoted value are parsed as node names, so check all names before
+            // changing anything.
             Some(meant) => {
                 meant.read(session).await?;
                 self.all(session, &meant.names(), ask).await
@@ -128,32 +130,36 @@ impl Change {
         }
     }
 
-    /// The same for several nodes, whose table is printed.
+    /// Applies a change to several nodes, and prints their table.
     pub(super) async fn all(
         &self,
         session: &Session,
         nodes: &[String],
-        ask: impl AsyncFn(Asked) -> Result<Node, Failure>,
+        ask: impl AsyncFn(NodeRequest) -> Result<Node, Failure>,
     ) -> Result<(), Failure> {
         let done = async |node: Node, _: Show<'_>| Ok(node);
         self.many(session, nodes, ask, done).await
     }
 
-    /// The nodes that are to be asked. None with `--dry-run`, which lists them.
-    pub(super) async fn meant(&self, session: &Session) -> Result<Option<Meant>, Failure> {
+    /// Resolves the selection. With `--dry-run`, lists it and returns `None`.
+    pub(super) async fn meant(&self, session: &Session) -> Result<Option<SelectedNodes>, Failure> {
         self.listed(session, self.selection.resolve(session).await?).await
     }
 
-    /// The same for a change that takes a node away from its allocation.
+    /// Resolves the selection for a change that takes a node away from its allocation.
     pub(super) async fn meant_unallocated(
         &self,
         session: &Session,
-    ) -> Result<Option<Meant>, Failure> {
+    ) -> Result<Option<SelectedNodes>, Failure> {
         let skips = self.selection.skips_allocated(false);
         self.listed(session, self.selection.resolve_skipping(session, skips).await?).await
     }
 
-    async fn listed(&self, session: &Session, meant: Meant) -> Result<Option<Meant>, Failure> {
+    async fn listed(
+        &self,
+        session: &Session,
+        meant: SelectedNodes,
+    ) -> Result<Option<SelectedNodes>, Failure> {
         if self.selection.is_dry_run() {
             session.format.list(&meant.read(session).await?, &NODES)?;
             return Ok(None);
@@ -161,17 +167,17 @@ impl Change {
         Ok(Some(meant))
     }
 
-    /// What is asked of one of them.
-    pub(super) fn asked(&self, node: String) -> Asked {
-        Asked { node, command_id: self.mutation.command_id(), version: self.version.version }
+    pub(super) fn asked(&self, node: String) -> NodeRequest {
+        NodeRequest { node, command_id: self.mutation.command_id(), version: self.version.version }
     }
 
-    /// Asks it of all of them, some at once, and sees each through to its end by `finish`. Those that fail hold up nobody.
+    /// Sends the requests with bounded concurrency, and runs `finish` on each response. A failure
+    /// does not block other nodes.
     async fn many<T>(
         &self,
         session: &Session,
         nodes: &[String],
-        ask: impl AsyncFn(Asked) -> Result<T, Failure>,
+        ask: impl AsyncFn(NodeRequest) -> Result<T, Failure>,
         finish: impl AsyncFn(T, Show<'_>) -> Result<Node, Failure>,
     ) -> Result<(), Failure> {
         for (is_given, option) in
@@ -197,19 +203,19 @@ impl Change {
     }
 }
 
-/// How a node's standing is shown while others are under way too.
+/// A callback that updates one node's progress.
 pub(crate) type Show<'a> = &'a dyn Fn(&Node);
 
-/// What became of each name.
+/// The result for each node name.
 pub(crate) type Outcomes = Vec<(String, Result<Node, Failure>)>;
 
-/// How often each of so many nodes is read.
+/// The poll interval per node when `count` nodes are polled.
 pub(crate) fn poll_interval(count: usize) -> Duration {
     let count = u32::try_from(count).unwrap_or(u32::MAX);
     POLL_INTERVAL.max(POLL_INTERVAL_EACH.saturating_mul(count))
 }
 
-/// Does the same for all names at once, and shows how far each is.
+/// Runs `work` for all names concurrently, and shows their progress.
 pub(crate) async fn together(
     names: &[String],
     work: impl AsyncFn(&str, Show<'_>) -> Result<Node, Failure>,
@@ -224,7 +230,7 @@ pub(crate) async fn together(
     board.drawn_until(outcomes).await
 }
 
-/// Prints the nodes for which it went well, and says of each other one why it did not.
+/// Prints the nodes that succeeded, and the error of each one that failed.
 pub(crate) fn report(session: &Session, outcomes: Outcomes, took: Duration) -> Result<(), Failure> {
     let count = outcomes.len();
     let (mut nodes, mut failures) = (Vec::new(), Vec::new());
@@ -247,12 +253,12 @@ pub(crate) fn report(session: &Session, outcomes: Outcomes, took: Duration) -> R
     Err(Failure::new(exit, format!("{failed} of {count} nodes, after {took}: see above")))
 }
 
-/// Where many nodes stand.
+/// The combined progress of several nodes.
 struct Board {
-    inner: Mutex<Standing>,
+    inner: Mutex<BoardState>,
 }
 
-struct Standing {
+struct BoardState {
     under_way: BTreeMap<String, Plain>,
     count: usize,
     done: usize,
@@ -261,11 +267,11 @@ struct Standing {
 
 impl Board {
     fn new(count: usize) -> Self {
-        let standing = Standing { under_way: BTreeMap::new(), count, done: 0, failed: 0 };
+        let standing = BoardState { under_way: BTreeMap::new(), count, done: 0, failed: 0 };
         Self { inner: Mutex::new(standing) }
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut Standing) -> T) -> T {
+    fn change<T>(&self, change: impl FnOnce(&mut BoardState) -> T) -> T {
         change(&mut self.inner.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -280,7 +286,7 @@ impl Board {
         });
     }
 
-    /// Draws now and then until the work has ended.
+    /// Redraws periodically until `work` completes.
     async fn drawn_until<T>(&self, work: impl Future<Output = T>) -> T {
         let mut screen = Screen::stderr();
         let mut ticks = tokio::time::interval(DRAW_INTERVAL);
@@ -302,7 +308,7 @@ impl Board {
     }
 }
 
-impl Standing {
+impl BoardState {
     fn counts(&self) -> String {
         let Self { under_way, count, done, failed } = self;
         format!("{count} nodes: {done} done, {failed} failed, {} under way", under_way.len())
@@ -321,7 +327,7 @@ impl Standing {
         lines
     }
 
-    /// A few nodes are told of one by one; of many, how many are done.
+    /// One line per node, or only the totals if there are many.
     fn plain(&self) -> Vec<Plain> {
         if self.count <= DRAWN_MAX {
             return self.under_way.values().cloned().collect();
@@ -336,7 +342,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_nodes_are_counted_and_some_are_drawn() {
+    fn counts_all_nodes_and_draws_some() {
         let board = Board::new(40);
         for n in 0..20 {
             board.show(&format!("n{n:02}"), &Node::default());

@@ -1,4 +1,4 @@
-//! `node firmware`: what the machine's BMC told last of its firmware.
+//! `node firmware`: the firmware versions and settings last read from the BMC.
 
 use bessemer_proto::v1::{GetNodeFirmwareRequest, NodeFirmware};
 use serde_json::Value;
@@ -47,7 +47,6 @@ fn settings(firmware: &NodeFirmware) -> impl Iterator<Item = String> {
 }
 
 impl Firmware {
-    /// Asks for it and prints it.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let request = GetNodeFirmwareRequest { node: self.node };
         let firmware = session.client.get_node_firmware(request).await?;

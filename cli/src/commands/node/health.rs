@@ -63,7 +63,7 @@ pub(super) fn summary(health: &NodeHealth) -> Vec<(&'static str, String)> {
 }
 
 impl Health {
-    /// Has the BMC read, and prints the result.
+    /// Requests a fresh reading from the BMC, and prints it.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let mut request = GetNodeHealthRequest { node: self.node, refresh: true };
         loop {

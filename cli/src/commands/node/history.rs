@@ -1,4 +1,4 @@
-//! `node history`: what happened to a node, when, and how long after what came before.
+//! `node history`: a node's events, with their times and the intervals between them.
 
 use bessemer_client::Client;
 use bessemer_proto::v1::{Event, EventFilter, ListEventsRequest};
@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::output::{Table, print, quantity};
 use crate::session::Session;
 
-/// Events asked for at once; the API's limit.
+/// The API's maximum page size.
 const PAGE_SIZE: u32 = 1000;
 
 /// `node history`.
@@ -20,7 +20,6 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Reads all of it and prints it.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let events = of_node(&session.client, &self.node).await?;
         if session.format.is_data() {
@@ -80,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_timeline_tells_when_and_how_long_after() {
+    fn timeline_shows_times_and_intervals() {
         let event = |sequence, millis: i64, kind: &str, data: &str| Event {
             sequence,
             at: Some(Timestamp {

@@ -24,7 +24,8 @@ use bessemer_wire::ErrorCode;
 pub(crate) struct Import {
     /// The file; its format is found from its content
     file: PathBuf,
-    /// Hardware type of the machines for which the file names none, or an unknown one. Default: redfish
+    /// Hardware type of the machines for which the file names none, or an unknown one. Default:
+    /// redfish
     #[arg(long)]
     driver: Option<String>,
     /// BMC user name of the machines for which the file has none
@@ -39,7 +40,8 @@ pub(crate) struct Import {
     /// Header of a table's column to keep in the nodes' `extra`; repeatable
     #[arg(long, value_name = "HEADER")]
     extra_column: Vec<String>,
-    /// Also pin the certificates of Redfish BMCs, after showing them, and make the nodes `manageable`. Erases nothing
+    /// Also pin the certificates of Redfish BMCs, after showing them, and make the nodes
+    /// `manageable`. Erases nothing
     #[arg(long)]
     manage: bool,
     /// Pin the certificates without asking

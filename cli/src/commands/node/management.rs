@@ -7,7 +7,7 @@ use bessemer_proto::v1::{
 };
 use clap::ArgGroup;
 
-use super::fan_out::{Asked, Verb};
+use super::fan_out::{NodeRequest, Verb};
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -22,9 +22,8 @@ pub(crate) struct Indicator {
 }
 
 impl Indicator {
-    /// Asks for it, and waits if told to.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let ask = async |Asked { node, command_id, version }| {
+        let ask = async |NodeRequest { node, command_id, version }| {
             let state = self.state.clone();
             let request = SetNodeIndicatorRequest { command_id, node, version, state };
             Ok((session.client.set_node_indicator(request).await?, Goal::Managed))
@@ -48,12 +47,11 @@ pub(crate) struct Media {
 }
 
 impl Media {
-    /// Asks for it, and waits if told to.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         if !self.detach && self.attach.as_deref().is_none_or(str::is_empty) {
             return Err(Failure::refused("--attach is empty; --detach takes the image out"));
         }
-        let ask = async |Asked { node, command_id, version }| {
+        let ask = async |NodeRequest { node, command_id, version }| {
             let image_url = self.attach.clone().unwrap_or_default();
             let request = SetNodeVirtualMediaRequest { command_id, node, version, image_url };
             Ok((session.client.set_node_virtual_media(request).await?, Goal::Managed))
@@ -73,9 +71,8 @@ pub(crate) struct BootMode {
 }
 
 impl BootMode {
-    /// Requests the mode, and waits if told to.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let ask = async |Asked { node, command_id, version }| {
+        let ask = async |NodeRequest { node, command_id, version }| {
             let request =
                 SetNodeBootModeRequest { command_id, node, version, boot_mode: self.mode.clone() };
             Ok((session.client.set_node_boot_mode(request).await?, Goal::Managed))
@@ -95,9 +92,8 @@ pub(crate) struct SecureBoot {
 }
 
 impl SecureBoot {
-    /// Requests the state, and waits if told to.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let ask = async |Asked { node, command_id, version }| {
+        let ask = async |NodeRequest { node, command_id, version }| {
             let request =
                 SetNodeSecureBootRequest { command_id, node, version, enabled: self.state == "on" };
             Ok((session.client.set_node_secure_boot(request).await?, Goal::Managed))

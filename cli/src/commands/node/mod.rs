@@ -1,4 +1,4 @@
-//! `bessemer node`: machines and what is asked of them.
+//! `bessemer node`.
 
 mod accept;
 mod changes;
@@ -38,12 +38,12 @@ use crate::failure::Failure;
 use crate::output::{Format, print};
 use crate::session::Session;
 
-/// What can be asked of nodes.
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
     /// Enroll  the machines behind Redfish BMCs and make them `manageable`. Erases nothing
     Enroll(enroll::Enroll),
-    /// Enroll  machines from a spreadsheet (CSV, XLSX), instackenv.json, a Bifrost inventory or a `baremetal create` file
+    /// Enroll  machines from a spreadsheet (CSV, XLSX), instackenv.json, a Bifrost inventory or a
+    /// `baremetal create` file
     Import(self::import::Import),
     /// Create a node.
     Create(edit::Create),
@@ -65,7 +65,8 @@ pub(crate) enum NodeCommand {
     Clean(provision::Clean),
     /// Clean nodes and make them available: manageable → available.
     Provide(order::Order),
-    /// Write an image ahead of its deployment, without partition tables: available → cleaning → available.
+    /// Write an image ahead of its deployment, without partition tables: available → cleaning →
+    /// available.
     Stage(stage::Stage),
     /// Deploy an image: available → active.
     Deploy(deploy::Deploy),
@@ -119,7 +120,6 @@ pub(crate) enum NodeCommand {
 }
 
 impl NodeCommand {
-    /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Enroll(enroll) => Box::pin(enroll.run(session)).await,
@@ -163,7 +163,7 @@ impl NodeCommand {
     }
 }
 
-/// What people call a node: its name, or its id when it has none.
+/// The display name: the name, or the id if there is no name.
 pub(crate) fn label(node: &Node) -> &str {
     match &node.metadata {
         Some(metadata) if metadata.name.is_empty() => &metadata.id,
@@ -172,12 +172,11 @@ pub(crate) fn label(node: &Node) -> &str {
     }
 }
 
-/// The provision state as the API tells it.
 pub(crate) fn state(node: &Node) -> &str {
     node.status.as_ref().map_or("", |status| &status.provision_state)
 }
 
-/// Prints a node that was changed: in a sentence for people, whole for programs.
+/// Prints a changed node: `sentence` in the table formats, and otherwise the node itself.
 fn answer(format: Format, node: &Node, sentence: &str) -> Result<(), Failure> {
     match format {
         Format::Table | Format::Wide => print(&format!("node {} {sentence}\n", label(node))),

@@ -5,7 +5,7 @@ use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{ImageSpec, Node, NodeOrder, PowerTarget};
 
 use super::deploy::with_provide_hint;
-use super::fan_out::{Asked, Verb};
+use super::fan_out::{NodeRequest, Verb};
 use super::preview;
 use crate::commands::{older_members, upload};
 use crate::failure::Failure;
@@ -47,11 +47,11 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    /// Previews the action on each node, or sends it and waits if told to.
+    /// Previews the action on each node, or sends it and waits if `--wait` is given.
     pub(super) async fn run(
         &self,
         session: &Session,
-        action: impl Fn(Asked) -> Action,
+        action: impl Fn(NodeRequest) -> Action,
         goal: impl Fn(&Node) -> Goal,
     ) -> Result<(), Failure> {
         let change = &self.verb.change;

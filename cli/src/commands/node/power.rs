@@ -5,7 +5,7 @@ use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{PowerState, PowerTarget, SetNodeMaintenanceRequest, SetNodePowerRequest};
 use clap::ValueEnum;
 
-use super::fan_out::{Asked, Change};
+use super::fan_out::{Change, NodeRequest};
 use super::order::Order;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -17,7 +17,8 @@ pub(crate) struct Power {
     target: Target,
     #[command(flatten)]
     order: Order,
-    /// Timeout for the power change; an operating system may shut down slowly or ignore the request.
+    /// Timeout for the power change; an operating system may shut down slowly or ignore the
+    /// request.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     limit_seconds: u32,
     /// Boot device for this power-on or reboot only.
@@ -52,7 +53,6 @@ enum Target {
 }
 
 impl Power {
-    /// Asks for it, and waits if told to.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let (target, state) = match self.target {
             Target::On => (PowerTarget::On, PowerState::On),
@@ -68,7 +68,7 @@ impl Power {
             Some(BootDevice::Disk) => "disk",
             Some(BootDevice::Setup) => "setup",
         };
-        let action = |Asked { node, command_id, version }| {
+        let action = |NodeRequest { node, command_id, version }| {
             let request = SetNodePowerRequest {
                 command_id,
                 node,
@@ -104,13 +104,12 @@ enum Switch {
 }
 
 impl Maintenance {
-    /// Sets or clears it.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let (maintenance, sentence) = match self.switch {
             Switch::On => (true, "is in maintenance"),
             Switch::Off => (false, "is out of maintenance"),
         };
-        let ask = async |Asked { node, command_id, version }| {
+        let ask = async |NodeRequest { node, command_id, version }| {
             let reason = self.reason.clone();
             let request =
                 SetNodeMaintenanceRequest { command_id, node, version, maintenance, reason };

@@ -1,24 +1,24 @@
-//! `node manage|inspect|clean|provide|undeploy|abort|unrescue|service|unhold`: verbs that need little but the node.
+//! `node manage|inspect|clean|provide|undeploy|abort|unrescue|service|unhold`.
 
 use bessemer_client::Goal;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{CleanNodeRequest, Node, NodeVerbRequest, ServiceNodeRequest};
 
-use super::fan_out::{Asked, Verb};
+use super::fan_out::{NodeRequest, Verb};
 use super::order::Order;
 use crate::commands::step_argument::RequestedSteps;
 use crate::failure::Failure;
 use crate::session::Session;
 
-impl From<Asked> for NodeVerbRequest {
-    fn from(Asked { node, command_id, version }: Asked) -> Self {
+impl From<NodeRequest> for NodeVerbRequest {
+    fn from(NodeRequest { node, command_id, version }: NodeRequest) -> Self {
         Self { command_id, node, version }
     }
 }
 
 impl Verb {
     pub(super) async fn manage(self, session: &Session) -> Result<(), Failure> {
-        let ask = async |asked: Asked| {
+        let ask = async |asked: NodeRequest| {
             let node = session.client.manage_node(asked.into()).await?;
             Ok((node, Goal::State("manageable")))
         };
@@ -26,7 +26,7 @@ impl Verb {
     }
 
     pub(super) async fn unrescue(self, session: &Session) -> Result<(), Failure> {
-        let ask = async |asked: Asked| {
+        let ask = async |asked: NodeRequest| {
             let node = session.client.unrescue_node(asked.into()).await?;
             Ok((node, Goal::State("active")))
         };
@@ -34,7 +34,7 @@ impl Verb {
     }
 
     pub(super) async fn unhold(self, session: &Session) -> Result<(), Failure> {
-        let ask = async |asked: Asked| {
+        let ask = async |asked: NodeRequest| {
             let node = session.client.unhold_node(asked.into()).await?;
             let provides = node.status.iter().any(|it| it.target_provision_state == "available");
             let goal = if provides { Goal::State("available") } else { Goal::of(&node) };
@@ -44,9 +44,9 @@ impl Verb {
     }
 
     pub(super) async fn abort(self, session: &Session) -> Result<(), Failure> {
-        let ask = async |asked: Asked| {
+        let ask = async |asked: NodeRequest| {
             let node = session.client.abort_node(asked.into()).await?;
-            // After a service that failed, the machine's own system is booted again.
+            // After a failed service operation, this boots the deployed system again.
             let goal = Goal::of(&node);
             Ok((node, goal))
         };
@@ -78,14 +78,16 @@ impl Order {
 pub(crate) struct Clean {
     #[command(flatten)]
     order: Order,
-    /// `erase_devices_metadata` (partition tables and signatures), `erase_devices` (overwrites the disks), `delete_configuration` or `create_configuration` (software RAID); repeatable
+    /// `erase_devices_metadata` (partition tables and signatures), `erase_devices` (overwrites the
+    /// disks), `delete_configuration` or `create_configuration` (software RAID); repeatable
     #[arg(
         long = "clean-step",
         value_name = "STEP",
         required_unless_present_any = ["plugin_steps", "runbook"]
     )]
     clean_steps: Vec<String>,
-    /// Built-in steps and plug-in steps: a list of {step, args, priority, limit_seconds} as JSON, YAML or a file.
+    /// Built-in steps and plug-in steps: a list of {step, args, priority, limit_seconds} as JSON,
+    /// YAML or a file.
     #[arg(long, value_name = "FILE|JSON")]
     plugin_steps: Option<RequestedSteps>,
     /// Name or id of a runbook to run.
@@ -97,7 +99,7 @@ impl Clean {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let plugin_steps = self.plugin_steps.unwrap_or_default().0;
         let runbook = self.runbook.unwrap_or_default();
-        let action = |Asked { node, command_id, version }| {
+        let action = |NodeRequest { node, command_id, version }| {
             let request = CleanNodeRequest {
                 command_id,
                 node,
@@ -117,8 +119,8 @@ impl Clean {
 pub(crate) struct Service {
     #[command(flatten)]
     order: Order,
-    /// Built-in steps (`reboot`, `power_on`, `power_off`, `hold`, `wait`) and plug-in steps: a list of {step, args,
-    /// priority, limit_seconds} as JSON, YAML or a file.
+    /// Built-in steps (`reboot`, `power_on`, `power_off`, `hold`, `wait`) and plug-in steps: a list
+    /// of {step, args, priority, limit_seconds} as JSON, YAML or a file.
     #[arg(long, value_name = "FILE|JSON", required_unless_present = "runbook")]
     service_steps: Option<RequestedSteps>,
     /// Name or id of a runbook to run.
@@ -130,7 +132,7 @@ impl Service {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let service_steps = self.service_steps.unwrap_or_default().0;
         let runbook = self.runbook.unwrap_or_default();
-        let action = |Asked { node, command_id, version }| {
+        let action = |NodeRequest { node, command_id, version }| {
             let request = ServiceNodeRequest {
                 command_id,
                 node,

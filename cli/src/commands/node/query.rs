@@ -110,7 +110,6 @@ pub(crate) struct Show {
 const HEALTH_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
 impl Show {
-    /// Reads and prints it.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let at_revision = self.at_revision.unwrap_or_default();
         let request =
@@ -123,7 +122,7 @@ impl Show {
         if !session.format.is_prose() || !has_bmc || !has_conductor || self.at_revision.is_some() {
             return session.format.show(&node, &NODES);
         }
-        // The node is worth showing without them.
+        // Health data is optional, so errors and timeouts are ignored.
         let health = session
             .client
             .get_node_health(GetNodeHealthRequest { node: self.node, refresh: false });

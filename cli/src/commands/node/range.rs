@@ -1,16 +1,16 @@
-//! Names of nodes as people number them: `rack1-n[01-40]`. Pure.
+//! Expands ranges of node names, such as `rack1-n[01-40]`.
 
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-/// Most names that the arguments of one command may stand for.
+/// Maximum number of names that one command's arguments may expand to.
 pub(super) const NAMES_MAX: usize = 100_000;
 
-/// Longest name in a range: the longest that a node may have.
+/// Maximum length of a node name.
 const NAME_BYTES_MAX: usize = 255;
 
-/// One argument: `r[1-2]n[01,03-04]` stands for r1n01, r1n03, r1n04, r2n01 and so on. Numbers keep the width that the first
-/// one is written with.
+/// One argument: `r[1-2]n[01,03-04]` stands for r1n01, r1n03, r1n04, r2n01 and so on. Numbers keep
+/// the width that the first one is written with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NodeRange {
     /// Each pair of brackets, with the text before it.
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn brackets_stand_for_numbers() {
+    fn expands_bracket_ranges() {
         assert_eq!(names("n[8-11]"), ["n8", "n9", "n10", "n11"]);
         assert_eq!(
             names("rack1-n[08-10,40]"),
@@ -113,13 +113,13 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_itself() {
+    fn keeps_plain_name() {
         let one: NodeRange = "0192f1a6-0000-7000-8000-000000000001".parse().unwrap();
         assert_eq!(one.names(), [one.plain().unwrap()]);
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn rejects_invalid_ranges() {
         let cases = [
             ("n[1-", "without its `]`"),
             ("n1]", "without its `[`"),

@@ -6,13 +6,14 @@ use bessemer_client::Goal;
 use bessemer_proto::v1::RescueNodeRequest;
 use bessemer_proto::v1::node_order::Action;
 
-use super::fan_out::Asked;
+use super::fan_out::NodeRequest;
 use super::order::Order;
 use crate::failure::Failure;
 use crate::files::input;
 use crate::session::Session;
 
-/// `node rescue`. The password is in no argument: those are seen by everybody on the host.
+/// `node rescue`. The password comes from a file, because arguments are visible to all users of the
+/// host.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rescue {
     #[command(flatten)]
@@ -23,10 +24,9 @@ pub(crate) struct Rescue {
 }
 
 impl Rescue {
-    /// Asks for it, and waits if told to.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let rescue_password = self.password()?;
-        let action = |Asked { node, command_id, version }| {
+        let action = |NodeRequest { node, command_id, version }| {
             let rescue_password = rescue_password.clone();
             let request = RescueNodeRequest { command_id, node, version, rescue_password };
             Action::Rescue(request)

@@ -1,4 +1,4 @@
-//! Which nodes a command is about: names, ranges of names, or all that match.
+//! Selects the nodes of a command by names, ranges of names or a selector.
 
 use std::collections::HashSet;
 
@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::output::escaped;
 use crate::session::Session;
 
-/// Requests under way at once.
+/// Maximum number of concurrent requests.
 pub(super) const REQUESTS_MAX: usize = 64;
 
 /// The number of skipped nodes that a note names.
@@ -21,7 +21,7 @@ const LISTED_MAX: usize = 10;
 pub(crate) const INCLUDE_ALLOCATED: &str =
     "to include allocated nodes, name them, or add `allocated=any` to --select";
 
-/// The nodes that a command is about.
+/// The nodes that a command applies to.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Selection {
     /// Names or ids. `rack1-n[01-40]` and `n[1,3,7-9]` stand for several
@@ -37,22 +37,21 @@ pub(crate) struct Selection {
     dry_run: bool,
 }
 
-/// What a command is about, resolved.
+/// A resolved selection.
 #[derive(Debug, Clone)]
-pub(crate) enum Meant {
+pub(crate) enum SelectedNodes {
     /// One node, by name.
     One(String),
-    /// Several, or however many match.
+    /// Several names, or any number of matches.
     Many(Vec<String>),
 }
 
 impl Selection {
-    /// Whether nothing is to be asked.
     pub(crate) const fn is_dry_run(&self) -> bool {
         self.dry_run
     }
 
-    /// The one node that is named; none when a range, several names or `--select` may mean more.
+    /// The only named node. `None` for a range, several names or `--select`.
     pub(super) fn single(&self) -> Option<&str> {
         match &self.nodes[..] {
             [only] => only.plain(),
@@ -60,8 +59,8 @@ impl Selection {
         }
     }
 
-    /// The nodes by name or id, each once, in order.
-    pub(crate) async fn resolve(&self, session: &Session) -> Result<Meant, Failure> {
+    /// Resolves to names or ids, in order and without duplicates.
+    pub(crate) async fn resolve(&self, session: &Session) -> Result<SelectedNodes, Failure> {
         self.resolve_skipping(session, false).await
     }
 
@@ -77,7 +76,7 @@ impl Selection {
         &self,
         session: &Session,
         skips_allocated: bool,
-    ) -> Result<Meant, Failure> {
+    ) -> Result<SelectedNodes, Failure> {
         if let Some(selector) = &self.select {
             let filter = filter::with_selector(NodeFilter::default(), selector.clone());
             let nodes = session.client.all_nodes(&filter).await?;
@@ -87,10 +86,10 @@ impl Selection {
             }
             let nodes = if skips_allocated { without_allocated(nodes)? } else { nodes };
             let id = |node: &Node| node.metadata.as_ref().map(|metadata| metadata.id.clone());
-            return Ok(Meant::Many(nodes.iter().filter_map(id).collect()));
+            return Ok(SelectedNodes::Many(nodes.iter().filter_map(id).collect()));
         }
         if let Some(name) = self.single() {
-            return Ok(Meant::One(name.to_owned()));
+            return Ok(SelectedNodes::One(name.to_owned()));
         }
         let mut seen = HashSet::new();
         if self.nodes.iter().map(|range| range.count).sum::<usize>() > NAMES_MAX {
@@ -99,7 +98,7 @@ impl Selection {
             )));
         }
         let names = self.nodes.iter().flat_map(NodeRange::names);
-        Ok(Meant::Many(names.filter(|name| seen.insert(name.clone())).collect()))
+        Ok(SelectedNodes::Many(names.filter(|name| seen.insert(name.clone())).collect()))
     }
 }
 
@@ -122,8 +121,7 @@ fn without_allocated(nodes: Vec<Node>) -> Result<Vec<Node>, Failure> {
     Ok(free)
 }
 
-impl Meant {
-    /// Their names or ids.
+impl SelectedNodes {
     pub(crate) fn names(self) -> Vec<String> {
         match self {
             Self::One(name) => vec![name],
@@ -131,7 +129,7 @@ impl Meant {
         }
     }
 
-    /// Reads them all. Names that there are not are an error before anything is asked of the others.
+    /// Reads all nodes, so that an unknown name fails before any node is changed.
     pub(super) async fn read(&self, session: &Session) -> Result<Vec<Node>, Failure> {
         let names = match self {
             Self::One(name) => std::slice::from_ref(name),

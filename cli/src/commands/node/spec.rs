@@ -1,4 +1,4 @@
-//! The caller's part of a node on the command line: for `create` the whole, for `set` what is named.
+//! The options of `node create` and `node set` that set fields of the spec.
 
 use bessemer_proto::v1::NodeSpec;
 use prost_types::Struct;
@@ -11,8 +11,8 @@ pub(crate) struct SpecArguments {
     /// Hardware type, such as `fake`
     #[arg(long)]
     driver: Option<String>,
-    /// BMC connection setting; repeatable. The value is parsed as JSON if it is valid JSON; `@FILE` reads it from a file,
-    /// which keeps passwords off the command line.
+    /// BMC connection setting; repeatable. The value is parsed as JSON if it is valid JSON; `@FILE`
+    /// reads it from a file, which keeps passwords off the command line.
     #[arg(long, value_name = "KEY=VALUE")]
     driver_info: Vec<KeyValue>,
     /// Hardware property; repeatable.
@@ -45,8 +45,8 @@ pub(crate) struct SpecArguments {
     /// Whether the node is cleaned before it becomes `available`.
     #[arg(long, value_name = "true|false")]
     automated_clean: Option<bool>,
-    /// Whether automated cleaning also erases all data on all disks, which can take days. A new node defaults to the
-    /// members' configuration.
+    /// Whether automated cleaning also erases all data on all disks, which can take days. A new
+    /// node defaults to the members' configuration.
     #[arg(long, value_name = "true|false")]
     erase_devices: Option<bool>,
     /// Free-form description.
@@ -73,12 +73,12 @@ pub(crate) struct SpecArguments {
     /// Trait, such as `CUSTOM_GPU`; repeatable.
     #[arg(long = "trait", value_name = "TRAIT")]
     traits: Vec<String>,
-    /// Target RAID configuration for `node clean --clean-step create_configuration`, in Ironic's format: JSON, YAML or a
-    /// file.
+    /// Target RAID configuration for `node clean --clean-step create_configuration`, in Ironic's
+    /// format: JSON, YAML or a file.
     #[arg(long, value_name = "FILE|JSON", value_parser = read_object)]
     target_raid_config: Option<Struct>,
-    /// Static network configuration of the deploy ramdisk, for networks without DHCP: OpenStack's `network_data.json`,
-    /// inline or as a file.
+    /// Static network configuration of the deploy ramdisk, for networks without DHCP: OpenStack's
+    /// `network_data.json`, inline or as a file.
     #[arg(long, value_name = "FILE|JSON", value_parser = read_object)]
     network_data: Option<Struct>,
     /// Whether the node is protected from rebuild, undeploy and deletion.
@@ -109,7 +109,7 @@ impl SpecArguments {
         .filter_map(|(kind, name)| Some((kind, name.as_ref()?)))
     }
 
-    /// The spec with what was given, and the rest unset.
+    /// A spec with only the given fields set.
     pub(crate) fn spec(&self) -> NodeSpec {
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
         NodeSpec {
@@ -146,7 +146,8 @@ impl SpecArguments {
         }
     }
 
-    /// The paths of what was given, as a field mask names them: single keys of objects, so that others stay.
+    /// The field mask of the given options. It names individual keys of objects, so that other keys
+    /// are kept.
     pub(crate) fn mask(&self) -> Vec<String> {
         let fields = [
             ("driver", self.driver.is_some()),
@@ -187,7 +188,7 @@ impl SpecArguments {
     }
 }
 
-/// The path in a field mask of what is to be unset: `owner` is `spec.owner`, `name` is itself.
+/// The field mask path for `--unset`: `owner` becomes `spec.owner`, and `name` is unchanged.
 pub(crate) fn unset_path(field: &str) -> String {
     match field {
         "name" => "name".to_owned(),
@@ -209,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mask_names_what_was_given_and_nothing_else() {
+    fn mask_has_only_given_fields() {
         let line = ["x", "--driver", "fake", "--property", "memory_mb=4096", "--property", "a.b=1"];
         let spec = Command::parse_from(line).spec;
         assert_eq!(
@@ -222,13 +223,13 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_value_is_given_all_the_same() {
+    fn mask_includes_empty_values() {
         let spec = Command::parse_from(["x", "--owner", ""]).spec;
         assert_eq!(spec.mask(), ["spec.owner"]);
     }
 
     #[test]
-    fn what_is_unset_is_named_with_or_without_spec() {
+    fn unset_accepts_optional_spec_prefix() {
         let paths = [
             ("name", "name"),
             ("owner", "spec.owner"),

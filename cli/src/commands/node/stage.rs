@@ -5,7 +5,7 @@ use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{ImageSpec, StageImageRequest};
 
 use super::deploy::RootDeviceHint;
-use super::fan_out::Asked;
+use super::fan_out::NodeRequest;
 use super::order::Order;
 use crate::commands::image_argument::{ImageDigest, image_spec};
 use crate::commands::older_members;
@@ -16,7 +16,8 @@ use crate::session::Session;
 /// `node stage`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Stage {
-    /// URL, file, UUID of a Glance image, or name or id of a prepared image. A file that the image cache cannot read is uploaded
+    /// URL, file, UUID of a Glance image, or name or id of a prepared image. A file that the image
+    /// cache cannot read is uploaded
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
     image: String,
     #[command(flatten)]
@@ -42,7 +43,7 @@ impl Stage {
             partitions: self.partitions.layout(),
             ..StageImageRequest::default()
         };
-        let action = |Asked { node, command_id, version }| {
+        let action = |NodeRequest { node, command_id, version }| {
             let request = StageImageRequest { command_id, node, version, ..template.clone() };
             Action::Stage(request)
         };

@@ -1,4 +1,4 @@
-//! A node's plan as lines: which steps are done, which one runs and how far it is. Pure.
+//! Formats a node's plan and the progress of its running step.
 
 use std::time::SystemTime;
 
@@ -8,17 +8,17 @@ use console::style;
 use crate::output::quantity;
 use crate::progress::{Plain, Transfer};
 
-/// Cells of a step's bar.
+/// In terminal columns.
 const BAR_WIDTH: usize = 24;
 
-/// The bytes of the running step, when they are of this step.
+/// The transfer progress, if it belongs to the running step.
 pub(crate) fn transfer(status: &NodeStatus) -> Option<Transfer> {
     let step = running(status)?;
     let progress = status
         .progress
         .as_ref()
         .filter(|progress| progress.turn.is_none() && is_of(progress, step))
-        // A step that only says what it does.
+        // Skip progress that has a message but no byte count.
         .filter(|progress| {
             progress.total_bytes > 0
                 || (progress.message.is_empty() && progress.retried_error.is_empty())
@@ -77,7 +77,7 @@ pub(crate) fn live(node: &Node, now: SystemTime) -> Vec<String> {
     lines
 }
 
-/// What the running step says of itself.
+/// The running step's progress message.
 pub(super) fn message(status: &NodeStatus) -> Option<&str> {
     let (step, progress) = (running(status)?, status.progress.as_ref()?);
     (is_of(progress, step) && !progress.message.is_empty()).then_some(&*progress.message)
@@ -121,7 +121,7 @@ fn step_line(step: &Step, status: &NodeStatus, now: SystemTime) -> String {
     line.trim_end().to_owned()
 }
 
-/// The node's stage and figures, where nothing can be drawn in place.
+/// The node's progress for output that is not a terminal.
 pub(crate) fn plain(node: &Node) -> Plain {
     let unknown = NodeStatus::default();
     let status = node.status.as_ref().unwrap_or(&unknown);
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_is_one_line_a_step_and_says_what_is_waited_for() {
+    fn shows_one_line_per_step_and_wait_reason() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(105);
         let lines = live(&writing(), now);
         let plain: Vec<_> =
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_step_says_of_itself_stands_beside_its_figures() {
+    fn shows_step_message_beside_progress() {
         let mut node = writing();
         let figures = plain(&node).figures;
         node.status.as_mut().unwrap().progress.as_mut().unwrap().message = "converting".into();
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_of_another_step_are_not_shown() {
+    fn hides_progress_of_other_steps() {
         let mut node = writing();
         node.status.as_mut().unwrap().progress.as_mut().unwrap().step = "prepare_image".into();
         assert_eq!(transfer(node.status.as_ref().unwrap()), None);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_at_rest_has_no_running_step() {
+    fn idle_node_has_no_running_step() {
         let mut node = writing();
         node.status.as_mut().unwrap().target_provision_state.clear();
         assert_eq!(running(node.status.as_ref().unwrap()), None);

@@ -30,7 +30,7 @@ const VERDICTS: View<InterfaceVerdict> = View {
 };
 
 impl Validate {
-    /// Asks and prints. What would not work is a failure.
+    /// Prints the result, and fails if validation does.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let is_given = self.image.is_some() || !self.details.is_bare();
         let deployment = match is_given {

@@ -1,4 +1,4 @@
-//! `--wait`: follows a node until it rests, and shows how far it is.
+//! `--wait`: polls a node until it reaches a stable state, and shows its progress.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -12,10 +12,10 @@ use crate::output::{escaped, quantity};
 use crate::progress::Screen;
 use crate::session::Session;
 
-/// How often a node is read while it is waited for; conductors tell their progress about as often.
+/// Conductors report progress at about this interval.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Ends a request that starts work: at once, or when the node rests if that is waited for.
+/// Prints the result of a request that starts work, after waiting for `goal` if requested.
 pub(super) async fn settle(
     session: &Session,
     node: Node,
@@ -75,7 +75,7 @@ fn progress(node: &Node, goal: &Goal) -> String {
     }
 }
 
-/// Reads a node every `interval` until it has come to the goal, or cannot any more; shows it each time.
+/// Polls a node until it reaches the goal or no longer can, and passes each reading to `show`.
 pub(crate) async fn follow(
     session: &Session,
     node: Node,

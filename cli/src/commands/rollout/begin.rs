@@ -16,9 +16,9 @@ use crate::failure::Failure;
 use crate::output::print;
 use crate::session::Session;
 
-/// A rollout as it is asked for.
+/// Options of `rollout plan` and `rollout apply`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Asked {
+pub(crate) struct RolloutArguments {
     #[command(flatten)]
     selection: Selection,
     /// Name of the rollout.
@@ -38,11 +38,12 @@ pub(crate) struct Asked {
     limits: Limits,
 }
 
-/// How far it goes at once, and when it stops.
+/// Concurrency limits and stop conditions.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Limits")]
 struct Limits {
-    /// Number of nodes that must succeed before others start; one failure among them stops the rollout.
+    /// Number of nodes that must succeed before others start; one failure among them stops the
+    /// rollout.
     #[arg(long, value_name = "N", default_value_t = 1)]
     canary: u32,
     /// Maximum concurrent deployments. After the canary, concurrency grows as nodes succeed.
@@ -51,11 +52,12 @@ struct Limits {
     /// Stop the rollout when more than this percentage of its nodes has failed.
     #[arg(long, value_name = "PERCENT", default_value_t = 10)]
     max_failed: u32,
-    /// URL that returns 200 to 299 once the deployed system is healthy, polled by the node's conductor. `{name}` and `{id}`
-    /// are replaced by the node's.
+    /// URL that returns 200 to 299 once the deployed system is healthy, polled by the node's
+    /// conductor. `{name}` and `{id}` are replaced by the node's.
     #[arg(long, value_name = "URL", group = "health")]
     health_url: Option<String>,
-    /// Name of a health check command on the node's conductor, which exits with 0 once the deployed system is healthy.
+    /// Name of a health check command on the node's conductor, which exits with 0 once the deployed
+    /// system is healthy.
     #[arg(long, value_name = "NAME", group = "health")]
     health_command: Option<String>,
     /// Wait for `rollout report` to report each node's health.
@@ -82,7 +84,7 @@ impl Limits {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Apply {
     #[command(flatten)]
-    asked: Asked,
+    asked: RolloutArguments,
     /// Refuse to start if the rollout would include more nodes than this.
     #[arg(long, value_name = "N", default_value_t = 100, help_heading = "Limits")]
     max_nodes: usize,
@@ -92,7 +94,7 @@ pub(crate) struct Apply {
     mutation: Mutation,
 }
 
-impl Asked {
+impl RolloutArguments {
     /// The request, without a command id.
     pub(super) async fn request(&self, session: &Session) -> Result<CreateRolloutRequest, Failure> {
         let skips = self.selection.skips_allocated(!self.rebuild);

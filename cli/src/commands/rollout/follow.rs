@@ -1,4 +1,4 @@
-//! `--wait`: follows a rollout until it has ended or waits for a person, and shows the machines at work.
+//! `--wait`: shows a rollout's progress until it ends or needs an operator.
 
 use std::time::{Duration, Instant};
 
@@ -14,13 +14,13 @@ use crate::output::quantity;
 use crate::progress::{Plain, Screen, bar};
 use crate::session::Session;
 
-/// Machines at work that are drawn one by one; the others are counted.
+/// Maximum number of nodes with a progress line of their own; the rest are only counted.
 const DRAWN_MAX: usize = 16;
 
-/// Cells of the rollout's bar.
+/// In terminal columns.
 const BAR_WIDTH: usize = 40;
 
-/// Shows how far it is until nothing of it goes on any more.
+/// Shows progress until the rollout has no work in flight or left to start.
 pub(super) async fn until_ended(
     session: &Session,
     rollout: &str,
@@ -44,7 +44,7 @@ pub(super) async fn until_ended(
     }
 }
 
-/// What came of it; none while machines are at work or still to come.
+/// The result, or `None` while nodes are in flight or yet to start.
 fn verdict(rollout: &Rollout, status: &RolloutStatus) -> Option<Result<(), Failure>> {
     let name = label(rollout);
     let failed = |what: String| Failure::failed(format!("rollout {name} {what}"));
@@ -78,7 +78,7 @@ fn timed_out(rollout: &Rollout, status: &RolloutStatus, timeout: Duration) -> Fa
         .hint(format!("it continues; `bessemer rollout pause {name}` pauses it"))
 }
 
-/// The machines in flight, as far as they are drawn. One that cannot be read now is read the next time.
+/// Reads the in-flight nodes that are displayed. A failed read is retried at the next poll.
 async fn at_work(session: &Session, status: &RolloutStatus) -> Vec<Node> {
     let is_at_work = |node: &&RolloutNode| ["deploying", "checking"].contains(&node.state.as_str());
     let nodes = status.nodes.iter().filter(is_at_work).take(DRAWN_MAX).map(|node| {
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_over_when_nothing_is_in_flight_and_nothing_will_begin() {
+    fn ends_when_no_node_is_running_or_will_start() {
         let verdict = |status| verdict(&Rollout::default(), &status).map(|it| it.is_ok());
         assert_eq!(verdict(status("running", 0, 0)), None);
         assert_eq!(verdict(status("paused", 0, 0)), None, "somebody may resume it");

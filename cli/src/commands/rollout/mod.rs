@@ -1,4 +1,4 @@
-//! `bessemer rollout`: one deployment for many machines, a few first.
+//! `bessemer rollout`: deploys to many nodes in stages, canaries first.
 
 mod begin;
 mod follow;
@@ -15,11 +15,10 @@ use crate::failure::Failure;
 use crate::output::print;
 use crate::session::Session;
 
-/// What can be asked of rollouts.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RolloutCommand {
     /// Show the nodes, pace and worst case of a rollout. Changes nothing.
-    Plan(Box<begin::Asked>),
+    Plan(Box<begin::RolloutArguments>),
     /// Show the plan, and start the rollout.
     Apply(Box<begin::Apply>),
     /// Show a rollout's progress.
@@ -27,11 +26,11 @@ pub(crate) enum RolloutCommand {
     /// List running and recently ended rollouts.
     List,
     /// Pause a rollout; deployments in progress finish.
-    Pause(Steer),
+    Pause(ControlArguments),
     /// Resume a paused or stopped rollout.
-    Resume(Steer),
+    Resume(ControlArguments),
     /// Abort a rollout; deployments in progress finish.
-    Abort(Steer),
+    Abort(ControlArguments),
     /// Report a node's health to a rollout started with `--health-call-back`.
     Report(Report),
 }
@@ -45,9 +44,9 @@ pub(crate) struct Status {
     wait: Wait,
 }
 
-/// What pausing, resuming and aborting take.
+/// Arguments of `pause`, `resume` and `abort`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Steer {
+pub(crate) struct ControlArguments {
     /// Name or id
     rollout: String,
     #[command(flatten)]
@@ -83,14 +82,13 @@ impl Report {
     }
 }
 
-impl Steer {
+impl ControlArguments {
     fn request(self) -> SteerRolloutRequest {
         SteerRolloutRequest { command_id: self.mutation.command_id(), rollout: self.rollout }
     }
 }
 
 impl RolloutCommand {
-    /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let client = &session.client;
         let steered = match self {
@@ -138,7 +136,7 @@ fn status(rollout: &Rollout) -> RolloutStatus {
     rollout.status.clone().unwrap_or_default()
 }
 
-/// What people call it: its name, or its id when it has none.
+/// The display name: the name, or the id if there is no name.
 fn label(rollout: &Rollout) -> String {
     let metadata = rollout.metadata.clone().unwrap_or_default();
     if metadata.name.is_empty() { metadata.id } else { metadata.name }

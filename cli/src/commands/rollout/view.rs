@@ -9,7 +9,6 @@ use super::{label, status};
 use crate::failure::Failure;
 use crate::output::{Column, Format, View, fields, print, quantity};
 
-/// How rollouts are listed.
 pub(super) const ROLLOUTS: View<Rollout> = View {
     columns: &[
         Column { title: "NAME", wide: false, cell: |it, _| label(it) },
@@ -52,7 +51,6 @@ pub(super) const ROLLOUTS: View<Rollout> = View {
     },
 };
 
-/// How the machines of a rollout are listed.
 pub(super) const NODES: View<RolloutNode> = View {
     columns: &[
         Column { title: "NODE", wide: false, cell: |it, _| name_of(it) },
@@ -83,7 +81,7 @@ fn total(rollout: &Rollout) -> u32 {
     status.pending_count + status.in_flight_count + status.succeeded_count + status.failed_count
 }
 
-/// `deploy debian-12.qcow2`.
+/// A summary such as `deploy debian-12.qcow2`.
 fn what(rollout: &Rollout) -> String {
     let RolloutSpec { verb, deployment, .. } = spec(rollout);
     let deployment = deployment.unwrap_or_default();
@@ -93,14 +91,14 @@ fn what(rollout: &Rollout) -> String {
     format!("{verb} {what}")
 }
 
-/// Why it has stopped, or what it waits for.
+/// The reason that the rollout has stopped or is waiting.
 fn reason(rollout: &Rollout) -> String {
     let status = status(rollout);
     let waits = status.waiting_on.map(|waits| waits.what).unwrap_or_default();
     if status.reason.is_empty() { waits } else { status.reason }
 }
 
-/// A rollout, and those of its machines that are worth a look; all of them with `-o wide`.
+/// Prints a rollout and its nodes. Pending and succeeded nodes appear only with `-o wide`.
 pub(super) fn show(format: Format, rollout: &Rollout) -> Result<(), Failure> {
     format.show(rollout, &ROLLOUTS)?;
     let is_quiet = |node: &RolloutNode| ["pending", "succeeded"].contains(&node.state.as_str());
@@ -117,7 +115,7 @@ pub(super) fn warn(plan: &Rollout) {
     }
 }
 
-/// What would be done, how fast, and what it could cost.
+/// Prints a plan's nodes, pace and worst case.
 pub(super) fn show_plan(format: Format, plan: &Rollout) -> Result<(), Failure> {
     warn(plan);
     match format {
@@ -187,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_tells_what_it_could_cost() {
+    fn plan_shows_worst_case() {
         let text = fields(&plan_fields(&plan()));
         let expected = "\
 Plan        deploy debian-12.qcow2
@@ -201,7 +199,7 @@ At worst    38 machines fail before it has stopped
     }
 
     #[test]
-    fn a_rollout_that_has_stopped_says_why() {
+    fn shows_stop_reason() {
         let mut stopped = plan();
         let status = stopped.status.as_mut().unwrap();
         status.reason = "the canary failed".into();

@@ -1,4 +1,5 @@
-//! The config drive on the command line: a JSON file, a directory in OpenStack's layout, or its parts.
+//! The config drive on the command line: a JSON file, a directory in OpenStack's layout, or its
+//! parts.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,20 +14,22 @@ use crate::arguments::{KeyValue, to_proto, to_struct};
 use crate::failure::Failure;
 use crate::files::input;
 
-/// Largest file that is read for a config drive; the ledger takes no more than 1 MiB in all.
+/// Size limit of each file. The ledger accepts 1 MiB for the whole config drive.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// First-boot configuration of what is deployed.
+/// First-boot configuration of the deployed system.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct ConfigDriveArguments {
-    /// JSON file with meta_data, network_data, user_data and vendor_data, or a directory with meta_data.json, user_data
-    /// and so on, in it or in openstack/latest; in the latter case its other files are included
+    /// JSON file with meta_data, network_data, user_data and vendor_data, or a directory with
+    /// meta_data.json, user_data and so on, in it or in openstack/latest; in the latter case its
+    /// other files are included
     #[arg(long, value_name = "FILE.json|DIR", help_heading = "Config drive")]
     config_drive: Option<PathBuf>,
     /// User data, such as a cloud-config
     #[arg(long, value_name = "FILE", help_heading = "Config drive")]
     user_data: Option<PathBuf>,
-    /// File with SSH public keys for the image's default user, such as ~/.ssh/id_ed25519.pub; repeatable
+    /// File with SSH public keys for the image's default user, such as ~/.ssh/id_ed25519.pub;
+    /// repeatable
     #[arg(long, value_name = "FILE", help_heading = "Config drive")]
     ssh_key: Vec<PathBuf>,
     /// Key of the meta data, such as `hostname`; repeatable
@@ -66,7 +69,7 @@ impl ConfigDriveArguments {
         Ok(keys)
     }
 
-    /// Reads the files; none when nothing was given. What is given by itself wins over the file or directory.
+    /// Returns `None` if no option was given. Individual options override `--config-drive`.
     pub(crate) fn read(&self) -> Result<Option<ConfigDrive>, Failure> {
         if self.is_empty() {
             return Ok(None);
@@ -140,8 +143,9 @@ fn from_directory(path: &Path) -> Result<ConfigDrive, Failure> {
     Ok(drive)
 }
 
-/// The files below `root`, except the three documents that the conductor writes from the request's fields. Their dated
-/// versions are left out too: cloud-init would prefer them to `latest`, which `--meta-data` and `--user-data` change.
+/// The files below `root`, except the three documents that the conductor writes from the request's
+/// fields. Their dated versions are left out too: cloud-init would prefer them to `latest`, which
+/// `--meta-data` and `--user-data` change.
 fn other_files(root: &Path) -> Result<BTreeMap<String, Vec<u8>>, Failure> {
     let (mut files, mut directories) = (BTreeMap::new(), vec![String::new()]);
     while let Some(directory) = directories.pop() {
@@ -243,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_win_over_the_document_and_merge_into_its_meta_data() {
+    fn options_override_document_and_merge_meta_data() {
         let home = tempfile::tempdir().unwrap();
         let (document, user_data) = (home.path().join("drive.json"), home.path().join("user"));
         let json = r#"{"meta_data": {"hostname": "a", "uuid": "1"}, "user_data": "old", "network_data": {}}"#;
@@ -265,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_read_in_either_layout() {
+    fn reads_both_directory_layouts() {
         for layout in ["", "openstack/latest"] {
             let home = tempfile::tempdir().unwrap();
             let directory = home.path().join(layout);
@@ -279,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_file_is_told_with_its_path() {
+    fn file_errors_include_path() {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("drive.json");
         for (content, said) in [
@@ -298,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_given_is_no_config_drive() {
+    fn returns_none_without_options() {
         assert_eq!(ConfigDriveArguments::default().read().unwrap(), None);
     }
 }

@@ -1,4 +1,5 @@
-//! Files and standard input that a command reads, with their limits. No error quotes what was read: it may be a secret.
+//! Files and standard input that a command reads, with their limits. No error quotes what was read:
+//! it may be a secret.
 
 mod spelled;
 pub(crate) mod yaml;
@@ -62,7 +63,8 @@ pub(crate) fn password(path: &Path) -> Result<String, Failure> {
     Ok(text.lines().next().unwrap_or_default().to_owned())
 }
 
-/// A value that is written without quotes. It is JSON only if that keeps it as written, so `22.10` and `1e5` stay text.
+/// A value that is written without quotes. It is JSON only if that keeps it as written, so `22.10`
+/// and `1e5` stay text.
 pub(crate) fn typed(text: &str) -> Value {
     match serde_json::from_str(text) {
         Ok(Value::Number(number)) if !is_exact(&number, text) => text.into(),
@@ -90,14 +92,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_endless_file_is_refused_at_the_limit() {
+    fn rejects_endless_file_at_limit() {
         let error = value("/dev/zero").unwrap_err().to_string();
         assert_eq!(error, "it is larger than the limit of 1048576 bytes");
         assert_eq!(read([7; 4].as_slice(), 4).unwrap(), [7; 4]);
     }
 
     #[test]
-    fn a_value_keeps_its_spelling() {
+    fn preserves_value_spelling() {
         for text in ["22.10", "1e5", "007", "12345678901234567890", "1.0", "-"] {
             assert_eq!(typed(text), text);
         }

@@ -1,4 +1,5 @@
-//! Two passes over a YAML document. The first finds its shape and refuses duplicate keys; the second reads each number as it was written and applies merge keys.
+//! Two passes over a YAML document. The first finds its shape and refuses duplicate keys; the
+//! second reads each number as it was written and applies merge keys.
 
 use std::fmt;
 

@@ -1,4 +1,5 @@
-//! Parses YAML and JSON within limits. A text is measured, with its aliases expanded, before anything is built from it.
+//! Parses YAML and JSON within limits. A text is measured, with its aliases expanded, before
+//! anything is built from it.
 
 use bessemer_text::yaml::check_limits;
 use serde::de::{self, DeserializeOwned, DeserializeSeed};
@@ -32,7 +33,7 @@ pub(crate) fn documents(text: &str) -> Result<Vec<Value>, (usize, String)> {
     let parse = |((first, second), number)| {
         let failed = |error: serde_norway::Error| (number, without_value(&error));
         let shape: Shape = de::Deserialize::deserialize(first).map_err(failed)?;
-        // JSON has quotes for all that is text.
+        // JSON quotes every string, so its types are unambiguous.
         if is_json {
             de::Deserialize::deserialize(second)
         } else {
@@ -115,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duplicate_key_is_refused() {
+    fn rejects_duplicate_key() {
         for text in ["a: 1\nb: 2\na: 3", r#"{"a": 1, "a": 2}"#] {
             assert!(parse::<Value>(text).unwrap_err().contains("duplicate"), "{text}");
         }

@@ -6,7 +6,7 @@ use super::columns::{self, Field, meaning};
 use super::sheet::{self, Rows};
 use super::{Inventory, Options, Unreadable};
 
-/// Rows in which the header is looked for.
+/// Number of leading rows that are searched for the header.
 const TITLE_ROWS_MAX: usize = 30;
 
 /// As many as a workbook can have.

@@ -15,7 +15,8 @@ const OPTIONS: &str = include_str!("ironic_options.tsv");
 const BOOT_SECONDS: &str = "boot_seconds";
 const BOOT_SECONDS_MAX: i64 = 86_400;
 
-/// The values by section and option, as oslo.config reads them: the last one counts, and an indented line continues it.
+/// The values by section and option, as oslo.config reads them: the last one counts, and an
+/// indented line continues it.
 pub(crate) fn options(text: &str) -> Result<BTreeMap<(String, String), String>, String> {
     let (mut found, mut section, mut last) = (BTreeMap::<_, String>::new(), None, None);
     for (line, number) in text.lines().zip(1..) {

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_asked_for_is_known_again_and_nothing_else() {
+    fn id_matches_only_its_own_spec() {
         let spec =
             |boot_iso: &str| DeploymentSpec { boot_iso: boot_iso.into(), ..Default::default() };
         let (one, other) = (draw(&spec("a")), draw(&spec("a")));

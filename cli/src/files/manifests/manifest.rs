@@ -1,4 +1,4 @@
-//! Manifests as Kubernetes has them: documents with a kind, a name and what else the kind has.
+//! Kubernetes-style manifests: documents with a kind, a name and kind-specific fields.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,17 +10,16 @@ use serde_json::{Map, Value};
 use crate::failure::Failure;
 use crate::files::input::{self, MANIFEST_BYTES_MAX, without_value, yaml};
 
-/// A document.
 #[derive(Debug, Clone)]
 pub(crate) struct Manifest {
-    /// The file that it is in, and which of its documents it is.
+    /// The file and the document's position in it, for error messages.
     place: String,
     pub(super) kind: String,
     pub(super) name: String,
-    /// Empty if it names none.
+    /// Empty if unset.
     pub(super) namespace: String,
     pub(super) labels: BTreeMap<String, String>,
-    /// All of it.
+    /// The whole document.
     pub(super) body: Map<String, Value>,
     /// The document as the first release parsed it; null if it could not.
     legacy_body: Value,
@@ -43,7 +42,7 @@ struct Metadata {
     labels: BTreeMap<String, String>,
 }
 
-/// A map of texts, of which numbers and booleans may be written without quotes.
+/// Deserializes a map of strings, and accepts unquoted numbers and booleans as values.
 pub(super) fn texts<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<String, String>, D::Error> {
@@ -87,7 +86,8 @@ impl Manifest {
         Some(Self { is_legacy: true, ..legacy })
     }
 
-    /// A part of it, of which nothing may be unknown: what is not understood would silently not be done.
+    /// Deserializes the value of `key`. Unknown fields must be errors, or they would be silently
+    /// ignored.
     pub(super) fn part<T: DeserializeOwned>(&self, key: &str) -> Result<T, Failure> {
         let mut part = self.body.get(key).cloned().unwrap_or_else(|| Value::Object(Map::new()));
         remove_nulls(&mut part);
@@ -99,7 +99,7 @@ impl Manifest {
         })
     }
 
-    /// The failure for something in it that cannot be.
+    /// A validation error that names this manifest.
     pub(super) fn refused(&self, reason: &str) -> Failure {
         Failure::refused(format!("{} `{}` ({}): {reason}", self.kind, self.name, self.place))
     }
@@ -113,8 +113,8 @@ fn remove_nulls(value: &mut Value) {
     }
 }
 
-/// Whether a document is Kubernetes' or another controller's. An unknown kind of ours or of Metal3's hosts may be a misspelling, or ask
-/// for work on a machine.
+/// Whether a document is Kubernetes' or another controller's. An unknown kind of ours or of
+/// Metal3's hosts may be a misspelling, or ask for work on a machine.
 fn is_unrelated(body: &Value) -> bool {
     let kind = body["kind"].as_str().unwrap_or_default();
     let is_known =
@@ -171,7 +171,7 @@ fn documents(file: &str, text: &str, into: &mut Vec<Manifest>) -> Result<(), Fai
                     ))
                 );
             }
-            // What `kubectl get -o yaml` prints of several.
+            // `kubectl get -o yaml` wraps several objects in a list.
             Some(items) if body["kind"].as_str().is_some_and(|kind| kind.ends_with("List")) => {
                 for (index, item) in items.iter().enumerate().filter(|(_, it)| !is_unrelated(it)) {
                     let legacy = legacy["items"][index].clone();
@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_has_several_documents_and_lists_have_items() {
+    fn reads_multiple_documents_and_lists() {
         let text = "---\nkind: Node\nmetadata: {name: a}\n---\n# nothing\n---\n\
                     kind: List\nitems:\n- kind: Node\n  metadata: {name: b, labels: {rack: '7'}}\n";
         let found = of(text);
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_manifest_is_told_with_its_place() {
+    fn reports_location_of_invalid_manifest() {
         for (text, said) in
             [("a: [", "is not valid YAML"), ("kind: Node", "`metadata`"), ("7", "not a manifest")]
         {

@@ -1,5 +1,5 @@
-//! Manifests of Metal3: what a BareMetalHost, a Metal3Machine or a Metal3MachineTemplate means here. What is not understood in them is
-//! refused by name.
+//! Translates Metal3's BareMetalHost, Metal3Machine and Metal3MachineTemplate. An unsupported field
+//! is an error that names it.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use crate::failure::Failure;
 use crate::files::input::yaml;
 use crate::output::escaped;
 
-/// The resource class of hosts, from which machines are given one.
+/// The resource class of hosts, from which claims are allocated.
 pub(crate) const RESOURCE_CLASS: &str = "baremetal";
 
 #[derive(Deserialize)]
@@ -45,7 +45,7 @@ struct HostSpec {
     user_data: Option<SecretReference>,
     network_data: Option<SecretReference>,
     meta_data: Option<SecretReference>,
-    /// What other controllers wrote there, which asks for nothing.
+    /// Fields that other controllers write, and that are ignored.
     #[serde(rename = "consumerRef", default)]
     _consumer_ref: Value,
     #[serde(rename = "hardwareProfile", default)]
@@ -137,7 +137,7 @@ struct Template {
     _metadata: Value,
 }
 
-/// Those of Metal3's root device hints that the agent knows.
+/// The Metal3 root device hints that the agent supports.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct RootDeviceHints {
@@ -155,7 +155,7 @@ struct RootDeviceHints {
 }
 
 impl RootDeviceHints {
-    /// As Metal3 says them to Ironic: by Ironic's names, with its operators.
+    /// Converts to Ironic's hint names and operators, as Metal3 does.
     fn for_ironic(self) -> BTreeMap<String, String> {
         let device = match &self.device_name {
             Some(name) if name.starts_with("/dev/disk/by-path/") => "by_path",
@@ -184,7 +184,7 @@ impl RootDeviceHints {
 
 /// The machine that a BareMetalHost describes.
 pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Failure> {
-    if let Some(reason) = hands_off(manifest) {
+    if let Some(reason) = skip_annotation(manifest) {
         return Ok(Machine {
             name: manifest.name.clone(),
             usage: Usage::LeftAlone(reason),
@@ -236,7 +236,7 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
     let drive = config_drive(manifest, secrets, drive)?;
     let deployment = spec.image.map(|image| {
         let mut deployment = deployment(manifest, image, drive)?;
-        // A live ISO is written to no disk.
+        // A live ISO is not written to a disk.
         if deployment.image.is_some() {
             deployment.root_device = hints;
         }
@@ -260,15 +260,16 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
     })
 }
 
-/// The annotation by which a host tells every controller to leave it alone.
-fn hands_off(manifest: &Manifest) -> Option<&'static str> {
+/// The host's `detached` or `paused` annotation, if it has one.
+fn skip_annotation(manifest: &Manifest) -> Option<&'static str> {
     let annotations = manifest.body.get("metadata")?.get("annotations")?;
     ["detached", "paused"]
         .into_iter()
         .find(|name| annotations.get(format!("baremetalhost.metal3.io/{name}")).is_some())
 }
 
-/// Whether the host's status says that something may run on it. A host that is being moved has its status in an annotation.
+/// Whether the host's status says that something may run on it. A host that is being moved has its
+/// status in an annotation.
 fn is_provisioned(manifest: &Manifest) -> bool {
     let annotation = manifest
         .body
@@ -309,12 +310,12 @@ pub(crate) fn root_device_hints(
     serde_path_to_error::deserialize(hints).map(|it: RootDeviceHints| json!(it.for_ironic()))
 }
 
-/// The deployment that a Metal3Machine asks a host for.
+/// The claim that a Metal3Machine describes.
 pub(super) fn machine(manifest: &Manifest, secrets: &Secrets) -> Result<Claim, Failure> {
     claim(manifest, manifest.part("spec")?, secrets)
 }
 
-/// The same of a template, of which one machine is made: what multiplies it is Cluster API's.
+/// A template yields one claim. Replication is left to Cluster API.
 pub(super) fn template(manifest: &Manifest, secrets: &Secrets) -> Result<Claim, Failure> {
     let spec: TemplateSpec = manifest.part("spec")?;
     claim(manifest, spec.template.spec, secrets)
@@ -350,8 +351,9 @@ fn cleaned(manifest: &Manifest, mode: &str) -> Result<Option<bool>, Failure> {
     }
 }
 
-/// How the machine's BMC is reached: `ipmi://HOST`, `redfish://HOST/redfish/v1/Systems/1`, `redfish-virtualmedia+http://…`, and vendors'
-/// names of the same.
+/// Configures the node from the BMC's address: `ipmi://HOST`,
+/// `redfish://HOST/redfish/v1/Systems/1`, `redfish-virtualmedia+http://…`, or a vendor's alias of
+/// these.
 fn reach(
     manifest: &Manifest,
     bmc: &Bmc,
@@ -461,7 +463,8 @@ fn document(manifest: &Manifest, key: &str, bytes: &[u8]) -> Result<Struct, Fail
     Ok(to_struct(&object.unwrap_or_default()))
 }
 
-/// What the secrets for user, network and meta data hold: under their usual key, or `value`.
+/// Builds the config drive from the Secrets for user, network and meta data. Each has its content
+/// under its usual key, or under `value`.
 fn config_drive(
     manifest: &Manifest,
     secrets: &Secrets,
@@ -530,7 +533,7 @@ spec:
 "##;
 
     #[test]
-    fn a_host_is_a_node_with_its_deployment() {
+    fn translates_host_to_node_and_deployment() {
         let wanted = Wanted::read(&of(HOST)).unwrap();
         let [machine] = &wanted.machines[..] else { panic!("{wanted:?}") };
         assert_eq!((machine.name.as_str(), machine.is_on), ("host-0", Some(true)));
@@ -557,13 +560,13 @@ spec:
     }
 
     #[test]
-    fn a_host_that_does_not_speak_of_its_power_keeps_it() {
+    fn keeps_power_if_online_is_unset() {
         let wanted = Wanted::read(&of(&HOST.replace("  online: true\n", ""))).unwrap();
         assert_eq!(wanted.machines[0].is_on, None);
     }
 
     #[test]
-    fn root_device_hints_mean_what_they_mean_in_metal3() {
+    fn translates_root_device_hints_like_metal3() {
         let hints: RootDeviceHints = serde_json::from_value(json!({
             "deviceName": "/dev/disk/by-path/pci-0000:01:00.0-nvme-1",
             "model": "SSD 980",
@@ -578,7 +581,7 @@ spec:
             "rotational": "false",
         });
         assert_eq!(json!(hints.for_ironic()), expected);
-        // A deployment that writes to no disk is refused with hints.
+        // The cluster rejects root device hints for a deployment that writes no disk.
         let live = HOST.replace("format: qcow2", "format: live-iso");
         let wanted = Wanted::read(&of(&live)).unwrap();
         let deployment = wanted.machines[0].deployment.as_ref().unwrap();
@@ -587,7 +590,7 @@ spec:
     }
 
     #[test]
-    fn an_ipv6_address_has_brackets_in_a_url_alone() {
+    fn brackets_ipv6_address_only_in_urls() {
         for (address, key, expected) in [
             ("ipmi://[fd00::5]", "ipmi_address", "fd00::5"),
             ("redfish://[fd00::5]:8000", "redfish_address", "https://[fd00::5]:8000"),
@@ -600,7 +603,7 @@ spec:
     }
 
     #[test]
-    fn machines_and_templates_ask_for_a_host() {
+    fn translates_machines_and_templates_to_claims() {
         let spec =
             "{image: {url: 'http://a/b', checksum: ab}, hostSelector: {matchLabels: {rack: '7'}}}";
         let text = format!(
@@ -614,7 +617,7 @@ spec:
     }
 
     #[test]
-    fn what_is_not_understood_is_refused_by_name() {
+    fn rejects_unsupported_fields_by_name() {
         let of_host = |spec: &str| {
             let text = format!("kind: BareMetalHost\nmetadata: {{name: h}}\nspec: {spec}\n");
             Wanted::read(&of(&text)).unwrap_err().to_string()

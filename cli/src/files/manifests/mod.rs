@@ -14,22 +14,21 @@ use bessemer_proto::v1::{DeploymentSpec, NodeSpec};
 use self::manifest::Manifest;
 use crate::failure::Failure;
 
-/// A machine as a manifest wants it.
+/// The desired state of a machine.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Machine {
-    /// Its name.
     pub(crate) name: String,
-    /// What the manifest names; the rest stays as it is.
+    /// The fields that the manifest sets; others are left unchanged.
     pub(crate) spec: NodeSpec,
-    /// The fields of `spec` that the manifest names, of which `spec` does not tell those that are to be false or empty.
+    /// The names of the fields that the manifest sets, because `spec` cannot distinguish false or
+    /// empty from unset.
     pub(crate) named: Vec<String>,
-    /// MAC addresses that it has.
+    /// MAC addresses.
     pub(crate) ports: Vec<String>,
-    /// What is to run on it, if the manifest says.
     pub(crate) deployment: Option<DeploymentSpec>,
     /// The deployment as the first release read it; see [`legacy`].
     pub(crate) legacy_deployment: Option<DeploymentSpec>,
-    /// Whether it is to be on once something runs on it, if the manifest says.
+    /// The desired power state once the machine is deployed.
     pub(crate) is_on: Option<bool>,
     pub(crate) usage: Usage,
     /// Whether `spec.network_data` is from the node and in no manifest. It then reinstalls nothing.
@@ -102,18 +101,18 @@ impl Machine {
 pub(crate) enum Usage {
     #[default]
     Free,
-    /// Something runs on it. It is adopted, and never cleaned, deployed or powered.
+    /// The machine runs a system. It is adopted, and never cleaned, deployed or powered on or off.
     InUse,
-    /// It has this annotation, and nothing is done for it.
+    /// The machine is skipped because of this annotation.
     LeftAlone(&'static str),
 }
 
-/// A deployment for whichever machine fits.
+/// A deployment for any matching machine.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Claim {
-    /// Its name, which the allocation gets.
+    /// Also the name of the allocation.
     pub(crate) name: String,
-    /// Labels that the machine has to have.
+    /// Labels that the machine must have.
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) namespace: String,
     /// The manifest's kind and namespace.
@@ -123,7 +122,7 @@ pub(crate) struct Claim {
     pub(crate) legacy_deployment: Option<DeploymentSpec>,
 }
 
-/// What the manifests want, in all.
+/// The desired state from all manifests.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Wanted {
     pub(crate) machines: Vec<Machine>,

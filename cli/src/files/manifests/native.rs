@@ -27,7 +27,7 @@ struct Document {
     ports: Vec<MacAddress>,
     #[serde(default)]
     deployment: Option<Value>,
-    /// `on` or `off`, once something runs on it.
+    /// `on` or `off`; applies once the machine is deployed.
     #[serde(default)]
     power: Option<Power>,
 }
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_those_of_the_api_and_others_are_refused() {
+    fn accepts_only_api_fields() {
         let text = "apiVersion: bessemer/v1\nkind: Node\nmetadata: {name: m1}\n\
                     spec: {driver: fake, driver_info: {disk_bytes: 1073741824}, automated_clean: false, owner: '', shard: null}\n\
                     ports: ['52-54-00-00-00-0A']\npower: on\n\

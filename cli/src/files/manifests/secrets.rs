@@ -52,7 +52,8 @@ impl Secrets {
         let namespaces =
             self.0.get(name).ok_or_else(|| refuse("which is not among the manifests"))?;
         let namespace = if namespace.is_empty() { &manifest.namespace } else { namespace };
-        // A manifest without a namespace is in whichever `kubectl` is given, so it goes with any other if there is no choice.
+        // `kubectl` may apply a manifest without a namespace to any namespace, so it matches any as
+        // long as that is unambiguous.
         let only = namespaces
             .first_key_value()
             .filter(|(own, _)| namespaces.len() == 1 && (own.is_empty() || namespace.is_empty()));

@@ -4,21 +4,20 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-/// Everything is counted in sectors of this size.
 const SECTOR_BYTES: u64 = 512;
 
 /// 4 KiB: a volume of 256 MiB then has fewer than the 65,525 clusters that FAT16 can have.
 const SECTORS_PER_CLUSTER: u64 = 8;
 const CLUSTER_BYTES: u64 = SECTORS_PER_CLUSTER * SECTOR_BYTES;
 
-/// Boot sector and padding, so that data clusters lie on 4 KiB.
+/// Boot sector and padding, which align the data clusters to 4 KiB.
 const RESERVED_SECTORS: u64 = 8;
 
 const ROOT_ENTRIES: u64 = 512;
 const ENTRY_BYTES: u64 = 32;
 const ROOT_SECTORS: u64 = ROOT_ENTRIES * ENTRY_BYTES / SECTOR_BYTES;
 
-/// First cluster that holds data; the two before it are marks.
+/// Clusters 0 and 1 are reserved.
 const FIRST_CLUSTER: u64 = 2;
 
 /// Hard disk.
@@ -27,19 +26,17 @@ const MEDIA: u8 = 0xf8;
 /// Last cluster of a file.
 const END_OF_CHAIN: u16 = 0xffff;
 
-/// 2026-01-01 and midnight: the image is the same every time.
+/// 2026-01-01, fixed so that the image is reproducible.
 const DATE: u16 = ((2026 - 1980) << 9) | (1 << 5) | 1;
 
 /// A file of the root directory.
 #[derive(Debug)]
 pub(super) struct FatFile<'a> {
-    /// Eight characters and three, padded with blanks.
+    /// An 8.3 name, padded with spaces.
     pub name: [u8; 11],
-    /// All of it.
     pub content: &'a [u8],
 }
 
-/// How a volume is divided.
 #[derive(Debug)]
 struct Layout {
     sectors: u64,
@@ -49,10 +46,10 @@ struct Layout {
 impl Layout {
     fn new(size_bytes: u64) -> Self {
         let sectors = size_bytes / SECTOR_BYTES;
-        // A little too long when rounded up: the clusters that the tables take are counted too.
+        // A slight overestimate, because it includes the space of the tables.
         let clusters = (sectors - RESERVED_SECTORS - ROOT_SECTORS) / SECTORS_PER_CLUSTER;
         let fat_bytes = (clusters + FIRST_CLUSTER) * 2;
-        // A multiple of a cluster for each of the two tables keeps the data on 4 KiB.
+        // Rounding each table up to whole clusters keeps the data aligned to 4 KiB.
         Self { sectors, fat_sectors: fat_bytes.div_ceil(CLUSTER_BYTES) * SECTORS_PER_CLUSTER }
     }
 
@@ -85,7 +82,7 @@ pub(super) fn format(
         if layout.cluster_offset_bytes(first + clusters) > size_bytes {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        // FAT16 has no cluster beyond u16, which the check above keeps.
+        // The check above ensures that cluster numbers fit in u16.
         fat.extend((first + 1..first + clusters).map(|next| next as u16));
         fat.push(END_OF_CHAIN);
         root.extend_from_slice(&entry(file, first as u16));
@@ -104,7 +101,7 @@ pub(super) fn format(
 fn boot_sector(layout: &Layout, offset_bytes: u64) -> [u8; SECTOR_BYTES as usize] {
     let mut sector = [0; SECTOR_BYTES as usize];
     let mut put = |at: usize, bytes: &[u8]| sector[at..at + bytes.len()].copy_from_slice(bytes);
-    // Jump over the parameters, as every reader expects; nobody boots it.
+    // Readers expect a jump instruction, although the volume is not bootable.
     put(0, &[0xeb, 0x3c, 0x90]);
     put(3, b"BESSEMER");
     put(11, &(SECTOR_BYTES as u16).to_le_bytes());

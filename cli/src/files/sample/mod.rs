@@ -1,5 +1,4 @@
-//! The image that the demo deploys when it is given none: a small partitioned disk, always the same bytes, made without
-//! any tool.
+//! The demo's default image: a small, reproducible partitioned disk, built without external tools.
 
 mod fat;
 mod qcow2;
@@ -17,21 +16,21 @@ use fat::FatFile;
 /// Size of the disk that the image describes.
 const DISK_BYTES: u64 = 256 * 1024 * 1024;
 
-/// What does not compress, as most of a real system's files do not.
+/// Incompressible data, like most of a real system's files.
 const RANDOM_BYTES: usize = 40 * 1024 * 1024;
 
-/// What compresses well.
+/// Compressible data.
 const TEXT_BYTES: usize = 12 * 1024 * 1024;
 
 /// Blocks of 512 bytes, as on the simulated machines' disks.
 const BLOCK_BYTES: u64 = 512;
 
-/// The image and what it was made of.
+/// The image in both formats.
 #[derive(Debug)]
 pub(crate) struct Sample {
-    /// What is deployed.
+    /// The file to deploy.
     pub qcow2: PathBuf,
-    /// The disk it describes, byte for byte: what a machine's disk is compared with.
+    /// The reference that deployed disks are compared with.
     pub raw: PathBuf,
 }
 
@@ -66,7 +65,7 @@ pub(crate) fn make(directory: &Path) -> io::Result<Sample> {
 
 const README: &str = "This disk was written by Bessemer, and every byte of it was checked.\r\n";
 
-/// Writes a GPT with one partition that fills the disk; tells where it is.
+/// Writes a GPT with one partition that fills the disk. Returns its offset and size in bytes.
 fn partition(disk: File) -> io::Result<(u64, u64)> {
     // The protective MBR counts the blocks after itself.
     let blocks = u32::try_from(DISK_BYTES / BLOCK_BYTES - 1).unwrap_or(u32::MAX);
@@ -83,7 +82,7 @@ fn partition(disk: File) -> io::Result<(u64, u64)> {
         .map_err(io::Error::other)?;
     let mut partitions = table.take_partitions();
     let sample = partitions.get_mut(&id).ok_or(io::ErrorKind::NotFound)?;
-    // Drawn at random by the crate; the image is to be the same every time.
+    // Replace the crate's random GUID, so that the image is reproducible.
     sample.part_guid = Uuid::from_u128(0x6265_7373_656d_6572_0000_0000_0000_0002);
     let offset_bytes = sample.first_lba * BLOCK_BYTES;
     table.update_partitions(partitions).map_err(io::Error::other)?;
@@ -104,7 +103,7 @@ fn text() -> Vec<u8> {
     text
 }
 
-/// Bytes that look random and are the same every time: SplitMix64 from a fixed seed.
+/// Pseudorandom bytes: SplitMix64 with a fixed seed.
 fn random() -> Vec<u8> {
     let mut state = 0x6265_7373_656d_6572_u64;
     let mut random = Vec::with_capacity(RANDOM_BYTES);
@@ -143,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn others_find_nothing_wrong_with_it() {
+    fn passes_third_party_checks() {
         let home = tempfile::tempdir().unwrap();
         let sample = make(home.path()).unwrap();
 
@@ -173,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_the_same_every_time_and_much_smaller_than_its_disk() {
+    fn image_is_reproducible_and_sparse() {
         let homes = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
         let [one, two] = homes.each_ref().map(|home| make(home.path()).unwrap());
         assert_eq!(sha256(&one.qcow2), sha256(&two.qcow2));

@@ -1,4 +1,4 @@
-//! A qcow2 file of a disk: version 3, no compression, only the clusters that hold something.
+//! Writes sparse, uncompressed qcow2 files of version 3.
 
 use std::fs::File;
 use std::io;
@@ -19,11 +19,12 @@ const COPIED: u64 = 1 << 63;
 
 const HEADER_BYTES: u32 = 104;
 
-/// Writes the disk's content to a new file. Clusters in order: header, L1 table, L2 tables, data, refcount table,
-/// refcount block.
+/// Writes the disk's content to a new file. Clusters in order: header, L1 table, L2 tables, data,
+/// refcount table, refcount block.
 ///
 /// # Errors
-/// When a file cannot be read or written; `InvalidInput` when the disk is larger than one refcount block can count.
+/// When a file cannot be read or written; `InvalidInput` when the disk is larger than one refcount
+/// block can count.
 pub(super) fn write(disk: &File, disk_bytes: u64, path: &Path) -> io::Result<()> {
     let file = File::create_new(path)?;
     let l2_tables = disk_bytes.div_ceil(CLUSTER_BYTES * ENTRIES_PER_TABLE);

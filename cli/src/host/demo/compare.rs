@@ -1,7 +1,7 @@
 //! Reads the machines' disks back and compares them with the image.
 //!
-//! The partition tables are left out of the comparison and looked at by themselves: the agent moves the backup table to
-//! the end of the disk and adds the config drive's partition, so they are not the image's and must not be.
+//! Partition tables are checked separately. They differ from the image's, because the agent moves
+//! the backup table to the end of the disk and adds the config drive's partition.
 
 use std::fs::File;
 use std::io;
@@ -19,7 +19,6 @@ use sha2::{Digest, Sha256};
 use crate::failure::Failure;
 use crate::host::dev::machines_dir;
 
-/// Read at once.
 const BLOCK_BYTES: usize = 1024 * 1024;
 
 const SECTOR_BYTES: u64 = 512;
@@ -33,25 +32,23 @@ const BACKUP_GPT_SECTORS: u64 = 33;
 /// The four entries of an MBR.
 const MBR_ENTRIES: Range<u64> = 446..510;
 
-/// What was found on a machine's disk.
+/// The result of checking one machine's disk.
 #[derive(Debug)]
 pub(super) struct Checked {
-    /// The machine.
     pub name: String,
-    /// Over all of the image but its partition tables.
+    /// Digest of the image without its partition tables.
     pub image_digest: String,
-    /// Over the same places of the disk.
+    /// Digest of the same ranges of the disk.
     pub disk_digest: String,
-    /// How many bytes that is.
     pub compared_bytes: u64,
-    /// What is wrong with the partition table, if anything.
+    /// The error in the partition table, if any.
     pub table_complaint: Option<String>,
-    /// The host name on the config drive; none when the disk has no GPT to find it by.
+    /// The host name on the config drive. `None` if the disk has no GPT.
     pub hostname: Option<String>,
 }
 
 impl Checked {
-    /// What is not as it should be, if anything.
+    /// Describes the first mismatch, if any.
     pub(super) fn complaint(&self) -> Option<String> {
         let name = &self.name;
         if self.image_digest != self.disk_digest {
@@ -84,13 +81,13 @@ pub(super) async fn all(
         let id = node.metadata.as_ref().map(|metadata| metadata.id.clone()).unwrap_or_default();
         let disk = machines_dir.join(id).join("disk.img");
         let raw = raw.to_owned();
-        check_elsewhere(name, raw, disk)
+        spawn_check(name, raw, disk)
     }))
     .await
 }
 
-/// On a thread that may block.
-async fn check_elsewhere(name: String, raw: PathBuf, disk: PathBuf) -> Result<Checked, Failure> {
+/// Runs the check on the blocking pool.
+async fn spawn_check(name: String, raw: PathBuf, disk: PathBuf) -> Result<Checked, Failure> {
     let about = format!("{name}: cannot compare {} with {}", disk.display(), raw.display());
     tokio::task::spawn_blocking(move || check(name, &raw, &disk))
         .await
@@ -129,7 +126,7 @@ fn has_gpt(image: &File) -> io::Result<bool> {
     Ok(signature == *b"EFI PART")
 }
 
-/// What of the image must be on the disk as it is.
+/// The ranges of the image that must be identical on the disk.
 fn outside_tables(image: &File) -> io::Result<Vec<Range<u64>>> {
     let end = image.metadata()?.len();
     let mut signature = [0; 2];
@@ -161,7 +158,7 @@ fn digest(file: &File, ranges: &[Range<u64>]) -> io::Result<String> {
     Ok(hex::encode(hasher.finalize()))
 }
 
-/// By a GPT reader that is not ours.
+/// Uses a third-party GPT reader as an independent check.
 fn partitions(disk: File) -> io::Result<Vec<Partition>> {
     let table = GptConfig::new().open_from_device(disk).map_err(io::Error::other)?;
     Ok(table.partitions().values().cloned().collect())
@@ -192,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_tables_are_left_out() {
+    fn skips_only_partition_tables() {
         let mut image = vec![0; 1024 * 1024];
         let whole: Vec<_> = std::iter::once(0..1024 * 1024).collect();
         assert_eq!(outside_tables(&file(&image)).unwrap(), whole);
@@ -206,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn one_wrong_bit_anywhere_else_is_found() {
+    fn detects_flipped_bit_outside_tables() {
         let image: Vec<u8> = (0..3_000_000_u32).map(|n| (n % 251) as u8).collect();
         let ranges = [0..446, 510..3_000_000];
         let right = digest(&file(&image), &ranges).unwrap();
@@ -218,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn complaints_say_what_is_wrong_with_which_machine() {
+    fn errors_name_machine_and_mismatch() {
         let mut checked = Checked {
             name: "demo-1".into(),
             image_digest: "a".into(),

@@ -1,4 +1,4 @@
-//! Several machines at once: asked together, followed together.
+//! Provisions the demo's machines concurrently, and shows their progress.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -17,10 +17,10 @@ use crate::failure::Failure;
 use crate::host::dev::machines_dir;
 use crate::progress::Screen;
 
-/// Machines that are drawn; more would not fit a terminal.
+/// More progress lines would not fit in a terminal.
 const DRAWN_MAX: usize = 16;
 
-/// Cells of a machine's bar.
+/// In terminal columns.
 const BAR_WIDTH: usize = 24;
 
 /// Brings enrolled machines to `available`.
@@ -35,7 +35,7 @@ pub(super) async fn make_available(
     settle(client, &nodes, &Goal::State("available"), screen).await.map(drop)
 }
 
-/// Follows machines until all are where they should be, or one is not. In the order they were given.
+/// Polls until all nodes reach the goal or one fails. Returns them in the given order.
 pub(super) async fn settle(
     client: &Client,
     nodes: &[Node],
@@ -87,8 +87,8 @@ fn line(node: &Node) -> String {
     )
 }
 
-/// Ends the agents that a demo that failed left running. What cannot be stopped has no one left to tell.
-pub(super) async fn pull_the_plug(directory: &Path) {
+/// Stops the agents that a failed demo has left running, and ignores errors.
+pub(super) async fn power_off_all(directory: &Path) {
     let machines_dir = machines_dir(&directory.join("cluster"));
     let fake = Fake {
         ca_file: None,

@@ -1,4 +1,4 @@
-//! `bessemer demo`: a cluster from nothing, machines deployed with a real image, and every byte of their disks checked.
+//! `bessemer demo`: starts a temporary cluster, deploys a real image, and verifies the disks.
 
 mod compare;
 mod fleet;
@@ -37,21 +37,21 @@ use crate::output::{print, quantity};
 use crate::progress::{Screen, Transfer};
 
 use compare::Checked;
-use story::Story;
+use story::StageReporter;
 
-/// Name of the agent's program: under it, this program is the agent (see `main`). Agents run as processes of their own,
-/// so that the memory that they report is theirs.
+/// Started under this name, the program runs the agent (see `main`). Each agent is a separate
+/// process, so that its reported memory use is accurate.
 pub(crate) const AGENT_PROGRAM: &str = "bessemer-agent";
 
-/// Longest the demo may take, whatever is wrong.
+/// Timeout for the whole demo.
 const LIMIT: Duration = Duration::from_secs(30 * 60);
 
 const MIB: u64 = 1024 * 1024;
 
-/// Smallest disk of a machine: larger than the image, as disks are.
+/// Minimum disk size. Like a real disk, it is larger than the image.
 const DISK_BYTES_MIN: u64 = 1024 * MIB;
 
-/// Room on the disk behind the image, for the config drive and a partition table.
+/// Space after the image, for the config drive and the backup partition table.
 const DISK_ROOM_BYTES: u64 = 128 * MIB;
 
 /// `bessemer demo`.
@@ -67,15 +67,15 @@ pub(crate) struct Demo {
     machines: u32,
 }
 
-/// What is deployed.
+/// The image to deploy.
 struct Subject {
     spec: ImageSpec,
-    /// The disk it describes, where that is known without asking the cluster.
+    /// The raw form of the image, if it is available locally.
     raw: Option<PathBuf>,
 }
 
 impl Demo {
-    /// Runs the demo in a fresh directory, which goes when all was well and stays when it was not.
+    /// Runs the demo in a temporary directory, which is kept if the demo fails.
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let directory = tempfile::Builder::new()
             .prefix("bessemer-demo-")
@@ -100,7 +100,7 @@ impl Demo {
     }
 
     async fn in_directory(self, directory: &Path, stop: &CancellationToken) -> Result<(), Failure> {
-        let mut story = Story::new();
+        let mut story = StageReporter::new();
         let machines = self.machines;
         print(&format!(
             "\nBessemer demo: {machines} simulated machines, one real image, every byte checked.\n\n"
@@ -131,7 +131,7 @@ impl Demo {
         services.cancel();
         let stopped = cluster.stopped().await;
         if told.is_err() {
-            fleet::pull_the_plug(directory).await;
+            fleet::power_off_all(directory).await;
         }
         told.and(stopped)
     }
@@ -140,7 +140,7 @@ impl Demo {
         self,
         cluster: &Cluster,
         directory: &Path,
-        story: &mut Story,
+        story: &mut StageReporter,
     ) -> Result<(), Failure> {
         let client = Client::new(&cluster.api_urls)?.with_actor("demo");
         cluster.ready(&client).await?;
@@ -214,7 +214,7 @@ impl Demo {
     }
 }
 
-/// This program under the agent's name.
+/// Creates a symlink to this program under the agent's name.
 fn agent_program(directory: &Path) -> Result<PathBuf, Failure> {
     let program = directory.join(AGENT_PROGRAM);
     std::env::current_exe()
@@ -223,7 +223,11 @@ fn agent_program(directory: &Path) -> Result<PathBuf, Failure> {
     Ok(program)
 }
 
-async fn prepare(client: &Client, spec: &ImageSpec, story: &mut Story) -> Result<Image, Failure> {
+async fn prepare(
+    client: &Client,
+    spec: &ImageSpec,
+    story: &mut StageReporter,
+) -> Result<Image, Failure> {
     let request =
         PrepareImageRequest { image: Some(spec.clone()), ..PrepareImageRequest::default() };
     let mut updates = client.prepare_image(request);

@@ -1,5 +1,5 @@
-//! The raw form of an image that was given, to compare disks with: the cache's plain raw endpoint, checked against the
-//! digest that went into history.
+//! Downloads the raw form of a user's image from the cache, as the reference for the disks, and
+//! verifies it against the recorded digest.
 
 use std::fs::File;
 use std::io;
@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256, Sha512};
 
 use crate::failure::Failure;
 
-/// Fetches it. Empty stretches become holes.
+/// Downloads the image into a sparse file.
 pub(super) async fn download(image: &Image, directory: &Path) -> Result<PathBuf, Failure> {
     let path = directory.join("image.raw");
     let base = image.urls.first().ok_or_else(|| Failure::failed("no cache serves the image"))?;
@@ -45,7 +45,7 @@ pub(super) async fn download(image: &Image, directory: &Path) -> Result<PathBuf,
     }
     let digest =
         if use_sha512 { hex::encode(sha512.finalize()) } else { hex::encode(sha256.finalize()) };
-    // Ironic's rule leaves a digest that was given for a raw image as it is, md5 among them.
+    // As in Ironic, a raw image keeps the digest that the user gave, which may be md5.
     let comparable = matches!(resolved.raw_hash_algo.as_str(), "sha256" | "sha512");
     if at != resolved.raw_size_bytes || (comparable && digest != resolved.raw_hash_value) {
         return Err(Failure::failed(format!(

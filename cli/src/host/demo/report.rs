@@ -1,4 +1,4 @@
-//! What the demo says about images, disks and machines. Pure.
+//! Formats the demo's results.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use bessemer_proto::v1::{Image, Node, WriteReport};
 use super::compare::Checked;
 use crate::output::{Table, quantity};
 
-/// Digits of a digest that a line shows.
+/// Length of an abbreviated digest.
 const DIGEST_DIGITS: usize = 16;
 
-/// What came of the preparation.
+/// Summarizes the prepared image.
 pub(super) fn image(image: &Image, made_here: bool) -> String {
     let resolved = image.resolved.clone().unwrap_or_default();
     format!(
@@ -24,7 +24,7 @@ pub(super) fn image(image: &Image, made_here: bool) -> String {
     )
 }
 
-/// What came of the comparison.
+/// Summarizes the disk comparison.
 pub(super) fn verdict(checked: &[Checked], image_bytes: u64) -> String {
     let right = checked.iter().filter(|checked| checked.complaint().is_none()).count();
     let Some(first) = checked.first() else { return String::new() };
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_is_a_line() {
+    fn formats_one_row_per_machine() {
         let node = Node {
             status: Some(NodeStatus {
                 deployment: Some(Deployment {
@@ -124,7 +124,7 @@ demo-1   1.2s        256 MiB  41 MiB (16%)  22 MiB          identical  of demo-1
     }
 
     #[test]
-    fn a_disk_that_differs_is_not_counted() {
+    fn excludes_mismatched_disk_from_count() {
         let text = verdict(&[checked("0123456789abcdef01234567"), checked("f")], 256 * MIB);
         assert_eq!(
             text,

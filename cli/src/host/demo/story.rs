@@ -1,4 +1,4 @@
-//! The demo as it is told: one line for each thing done, and what is being done below.
+//! The demo's output: one line for each completed stage, followed by the current one.
 
 use std::time::{Duration, Instant};
 
@@ -8,39 +8,38 @@ use crate::failure::Failure;
 use crate::output::{print_unescaped, quantity};
 use crate::progress::{Screen, Transfer};
 
-/// Cells of a bar.
+/// In terminal columns.
 const BAR_WIDTH: usize = 24;
 
-/// Where the demo stands.
 #[derive(Debug)]
-pub(super) struct Story {
+pub(super) struct StageReporter {
     screen: Screen,
     began: Instant,
     chapter: &'static str,
     chapter_began: Instant,
 }
 
-impl Story {
+impl StageReporter {
     pub(super) fn new() -> Self {
         let now = Instant::now();
         Self { screen: Screen::stderr(), began: now, chapter: "", chapter_began: now }
     }
 
-    /// Begins something.
+    /// Starts a stage.
     pub(super) fn begin(&mut self, chapter: &'static str) {
         self.chapter = chapter;
         self.chapter_began = Instant::now();
         self.screen.draw(&[format!("  {} {chapter}", style("▸").cyan().for_stderr())], &[]);
     }
 
-    /// Shows how far it is.
+    /// Shows the current stage's progress.
     pub(super) fn progress(&mut self, phase: &str, transfer: Transfer) {
         let mark = style("▸").cyan().for_stderr();
         let line = format!("  {mark} {:<9} {phase:<12} {}", self.chapter, transfer.line(BAR_WIDTH));
         self.screen.draw(&[line], &[]);
     }
 
-    /// Ends it with what came of it.
+    /// Ends the stage, and prints its outcome.
     pub(super) fn done(&mut self, outcome: &str) -> Result<(), Failure> {
         self.clear();
         let took = quantity::duration(self.chapter_began.elapsed());
@@ -51,17 +50,15 @@ impl Story {
         ))
     }
 
-    /// Where live progress is drawn.
     pub(super) fn screen(&mut self) -> &mut Screen {
         &mut self.screen
     }
 
-    /// Takes away what is drawn.
+    /// Erases the live progress.
     pub(super) fn clear(&mut self) {
         self.screen.draw(&[], &[]);
     }
 
-    /// Since the beginning.
     pub(super) fn elapsed(&self) -> Duration {
         self.began.elapsed()
     }

@@ -1,4 +1,5 @@
-//! The members' addresses: chosen once and kept in the data directory, because the ledger knows members by them.
+//! The members' addresses. They are saved in the data directory, because the ledger's membership
+//! contains them.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -12,16 +13,15 @@ use uuid::Uuid;
 
 use crate::failure::Failure;
 
-/// Where they are kept.
 const FILE: &str = "members.json";
 
-/// Where the first member listens if nothing else is said: the port of Ironic's API.
+/// The first member's default address, on the port of Ironic's API.
 const LISTEN_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 6385);
 
 /// The ports that IANA assigns to no service.
 const DYNAMIC_PORTS: RangeInclusive<u16> = 49152..=65535;
 
-/// Binds the members' addresses: those of the last time, or new ones that are kept from now on.
+/// Binds the saved addresses, or chooses and saves new ones.
 pub(super) async fn bind(
     data_dir: &Path,
     listen: Option<SocketAddr>,
@@ -46,7 +46,7 @@ pub(super) async fn bind(
     Ok(listeners)
 }
 
-/// What the cluster was made with cannot be changed by starting it again.
+/// Rejects options that conflict with the saved addresses.
 fn agree(
     data_dir: &Path,
     kept: &[SocketAddr],
@@ -125,7 +125,7 @@ fn read(path: &Path) -> io::Result<Option<Vec<SocketAddr>>> {
     }
 }
 
-/// Whole or not at all: half a file would lose the cluster its addresses.
+/// Writes atomically, because a partial file would lose the cluster's addresses.
 fn write(path: &Path, addresses: &[SocketAddr]) -> io::Result<()> {
     let next = path.with_extension("next");
     std::fs::write(
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_shape_of_the_same_cluster_is_refused_by_name() {
+    async fn rejects_options_that_conflict_with_saved_cluster() {
         let home = tempfile::tempdir().unwrap();
         drop(bind(home.path(), ANY, Some(1)).await.unwrap());
         let error = bind(home.path(), None, Some(3)).await.unwrap_err().to_string();
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_that_is_taken_is_named() {
+    async fn reports_address_in_use() {
         let homes = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
         let taken = bind(homes[0].path(), ANY, None).await.unwrap();
         let address = taken[0].local_addr().unwrap();

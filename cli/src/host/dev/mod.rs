@@ -19,8 +19,8 @@ use crate::failure::Failure;
 use crate::host::machines;
 use crate::output::print;
 
-/// What is logged unless `BESSEMER_LOG` says otherwise. openraft calls it an error that its peers stop, which on Ctrl-C
-/// they all do; what an operator must know of it, the ledger says.
+/// The default for `BESSEMER_LOG`. openraft logs errors when its peers stop, as they all do on
+/// Ctrl-C. The ledger logs the events that matter to an operator.
 const LOG_FILTER: &str = "warn,openraft=off";
 
 /// Listen address of the dashboard. Default: 127.0.0.1:6387, or any free port.
@@ -128,13 +128,13 @@ Ctrl-C stops it; started again, it goes on where it was.
     )
 }
 
-/// The dashboard's usual address, or any port of this machine when another cluster has it.
+/// The dashboard's default address, or an ephemeral port if that is in use.
 fn free_dashboard_address() -> SocketAddr {
     let is_free = std::net::TcpListener::bind(DASHBOARD_DEFAULT).is_ok();
     SocketAddr::new(DASHBOARD_DEFAULT.ip(), if is_free { DASHBOARD_DEFAULT.port() } else { 0 })
 }
 
-/// Agents as tasks of this process: what a simulated machine boots is as short-lived as its cluster.
+/// Runs agents as tasks of this process, so that they end with the cluster.
 fn in_process_agents() -> AgentRunner {
     AgentRunner::InProcess(InProcessAgents::new(Arc::new(|boot, cancel| {
         Box::pin(async move {
@@ -147,7 +147,7 @@ fn in_process_agents() -> AgentRunner {
                 disks: vec![boot.disk],
                 state_dir: boot.state_dir,
                 steps_dir: boot.steps_dir.unwrap_or_default(),
-                // The machine is a part of this host: nobody is to log in to that.
+                // The machine is simulated on this host, so rescue must not enable a login.
                 podman: "podman".into(),
                 rescue_program: "/bin/true".into(),
                 log_file: None,

@@ -1,4 +1,5 @@
-//! The authority of a development cluster: made at its first start and kept, with certificates that are new at each.
+//! The certificate authority of a development cluster. It is created at the first start;
+//! certificates are reissued at every start.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -11,30 +12,29 @@ use bessemer_runtime::tls::{self, Transport};
 
 use crate::failure::Failure;
 
-/// A development cluster is started anew before that.
+/// Longer than a development cluster runs without a restart.
 const VALID_FOR: Duration = Duration::from_secs(3650 * 24 * 3600);
 
-/// Who runs the cluster.
+/// The administrator's name.
 const NAME: &str = "dev";
 
-/// Its files.
 #[derive(Debug)]
 pub(crate) struct Pki {
     directory: PathBuf,
     authority: Authority,
     hosts: Vec<String>,
     admin: tls::Config,
-    /// The token of who runs it, for the dashboard.
+    /// The administrator's token, for the dashboard.
     secret_file: PathBuf,
-    /// What seals the secrets of nodes.
+    /// The keys that seal node secrets.
     pub(super) secret_keys_file: PathBuf,
-    /// What the members know of it.
+    /// The members' token file, with the hash of the administrator's token.
     pub(super) token_file: PathBuf,
 }
 
 impl Pki {
-    /// Reads or makes the authority, and makes what who runs the cluster needs. Services are reached by loopback, and by
-    /// `addresses`.
+    /// Loads or creates the authority, and issues the administrator's credentials. Service
+    /// certificates cover loopback and `addresses`.
     pub(super) fn make(data_dir: &Path, addresses: &[SocketAddr]) -> Result<Self, Failure> {
         let directory = data_dir.join("pki");
         std::fs::create_dir_all(&directory).map_err(|error| {
@@ -75,17 +75,17 @@ impl Pki {
         Ok(pki)
     }
 
-    /// What a service of that name is configured with.
+    /// Issues a service's certificate, and returns its TLS configuration.
     pub(super) fn service(&self, role: Role, name: &str) -> Result<tls::Config, Failure> {
         self.issue(role, name, &self.hosts)
     }
 
-    /// How who runs the cluster speaks with it.
+    /// The administrator's client transport.
     pub(super) fn transport(&self) -> Result<Transport, Failure> {
         self.admin.client(None).map_err(|error| Failure::failed(error.to_string()))
     }
 
-    /// What another terminal needs beside the cluster's address.
+    /// The shell exports of the administrator's credentials.
     pub(super) fn exports(&self) -> String {
         let paths = [&self.admin.ca_file, &self.admin.certificate_file, &self.admin.key_file];
         let names = ["BESSEMER_CA_FILE", "BESSEMER_CERTIFICATE_FILE", "BESSEMER_KEY_FILE"];

@@ -1,14 +1,13 @@
-//! What is meant for this program among all that is typed for a machine: `~` at the beginning of a line and the key after it, as with
-//! `ssh` and `ipmitool`.
+//! Console escape sequences: `~` at the start of a line and one more key, as in `ssh` and
+//! `ipmitool`.
 
-/// By which it is told.
 const ESCAPE: u8 = b'~';
 
-/// What was typed last, as far as it matters for what is typed next.
+/// The parser's state between chunks of input.
 #[derive(Debug)]
 pub(super) struct Escapes {
     is_new_line: bool,
-    /// `~` was typed, and is kept until it is known what it is for.
+    /// A `~` is held back until the next key arrives.
     is_escaped: bool,
 }
 
@@ -18,18 +17,18 @@ impl Default for Escapes {
     }
 }
 
-/// What some keys are for.
+/// A parsed chunk of input.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Typed {
     pub for_machine: Vec<u8>,
     /// `~?`
     pub wants_help: bool,
-    /// `~.`; what came after it is for nobody.
+    /// `~.`; later input is discarded.
     pub is_end: bool,
 }
 
 impl Escapes {
-    /// Finds out what the next keys are for.
+    /// Separates escape sequences from the input for the machine.
     pub(super) fn read(&mut self, keys: &[u8]) -> Typed {
         let mut typed = Typed::default();
         for key in keys {
@@ -61,7 +60,7 @@ impl Escapes {
 mod tests {
     use super::*;
 
-    /// What the machine gets, and whether help was asked for and the end.
+    /// Returns the machine's input, and whether help and exit were requested.
     fn typed(keys: &[&str]) -> (String, bool, bool) {
         let mut escapes = Escapes::default();
         let (mut machine, mut wants_help, mut is_end) = (Vec::new(), false, false);
@@ -75,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_tilde_at_the_beginning_of_a_line_is_for_this_program() {
+    fn recognizes_escape_only_at_line_start() {
         for (keys, machine, wants_help, is_end) in [
             (&["ls ~/a\r"][..], "ls ~/a\r", false, false),
             (&["~."], "", false, true),

@@ -19,15 +19,15 @@ use self::terminal::RawTerminal;
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// What `~?` tells.
+/// The output of `~?`.
 const HELP: &str = "\r\n~.  end the console\r\n~~  type ~\r\n~?  show this help\r\n\
     Only at the beginning of a line.\r\n";
 
-/// How long the BMC may take to end a console that somebody leaves.
-const FAREWELL_LIMIT: Duration = Duration::from_secs(3);
+/// Timeout for the BMC to close the console after the user exits.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Pieces of input that may wait.
-const KEYS_WAITING: usize = 4;
+/// Capacity of the input channel, in chunks.
+const INPUT_CAPACITY: usize = 4;
 
 /// `node console`.
 #[derive(Debug, clap::Args)]
@@ -40,7 +40,6 @@ pub(crate) struct Console {
 }
 
 impl Console {
-    /// Opens it and stays in it.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let Self { node, take_over } = self;
         let actor = String::new();
@@ -48,7 +47,7 @@ impl Console {
             OpenConsole { node: node.clone(), take_over, actor, ..OpenConsole::default() };
         let Line { typed, mut responses } = session.client.open_console(request).await?;
         eprintln!("waiting for the BMC of {node}");
-        // The first answer says that it has opened the console.
+        // The first response confirms that the console is open.
         if responses.message().await.map_err(Error::from)?.is_none() {
             return Ok(());
         }
@@ -66,7 +65,7 @@ impl Console {
     }
 }
 
-/// Types and shows until one side ends it.
+/// Relays input and output until either side closes.
 async fn stay(
     typed: mpsc::Sender<Vec<u8>>,
     responses: Streaming<ConsoleResponse>,
@@ -74,21 +73,21 @@ async fn stay(
     let mut show = pin!(show(responses));
     let is_left = tokio::select! {
         shown = &mut show => return shown,
-        is_left = type_in(typed) => is_left,
+        is_left = forward_input(typed) => is_left,
     };
-    // All that was typed is on its way.
-    if is_left { timeout(FAREWELL_LIMIT, show).await.unwrap_or(Ok(())) } else { show.await }
+    // All input has been queued.
+    if is_left { timeout(CLOSE_TIMEOUT, show).await.unwrap_or(Ok(())) } else { show.await }
 }
 
-/// Passes on what is typed, until there is no more or somebody wants to leave: whether it is that.
-async fn type_in(typed: mpsc::Sender<Vec<u8>>) -> bool {
+/// Forwards input until it ends. Returns whether the user typed `~.`.
+async fn forward_input(typed: mpsc::Sender<Vec<u8>>) -> bool {
     let (mut keys, mut escapes) = (keys(), Escapes::default());
     while let Some(next) = keys.recv().await {
         let next = escapes.read(&next);
         if next.wants_help {
             eprint!("{HELP}");
         }
-        // An end at the other side is shown.
+        // If the server has closed the stream, `show` reports that.
         if typed.send(next.for_machine).await.is_err() || next.is_end {
             return next.is_end;
         }
@@ -96,9 +95,9 @@ async fn type_in(typed: mpsc::Sender<Vec<u8>>) -> bool {
     false
 }
 
-/// What comes from standard input. Nothing ends a read of a terminal, so the thread goes with the process.
+/// Reads standard input on a detached thread, because a terminal read cannot be cancelled.
 fn keys() -> mpsc::Receiver<Vec<u8>> {
-    let (sender, keys) = mpsc::channel(KEYS_WAITING);
+    let (sender, keys) = mpsc::channel(INPUT_CAPACITY);
     std::thread::spawn(move || {
         let mut input = stdin().lock();
         let mut bytes = [0; 4096];

@@ -1,20 +1,21 @@
-//! The terminal that a console is shown in.
+//! Raw mode for the local terminal.
 
 use std::io::{IsTerminal, stdin};
 
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcsetattr};
 
-/// A terminal whose keys come one by one, and mean nothing here: Ctrl-C is for the machine. It is as it was once this is dropped.
+/// Keeps the terminal in raw mode until dropped, so that every key, even Ctrl-C, goes to the
+/// machine.
 #[derive(Debug)]
 pub(super) struct RawTerminal {
     before: Termios,
 }
 
 impl RawTerminal {
-    /// That of standard input; none when it is no terminal.
+    /// Returns `None` if standard input is not a terminal.
     ///
     /// # Errors
-    /// When the system does not let it be changed.
+    /// If the terminal's attributes cannot be changed.
     pub(super) fn enter() -> std::io::Result<Option<Self>> {
         if !stdin().is_terminal() {
             return Ok(None);
@@ -29,7 +30,7 @@ impl RawTerminal {
 
 impl Drop for RawTerminal {
     fn drop(&mut self) {
-        // A terminal that is gone needs nothing.
+        // A closed terminal need not be restored.
         tcsetattr(stdin(), OptionalActions::Now, &self.before).ok();
     }
 }

@@ -26,7 +26,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::escaped;
 use crate::session::Session;
 
-/// BMCs that are read at a time.
+/// Maximum number of BMCs that are read concurrently.
 pub(crate) const AT_ONCE: usize = 64;
 
 /// `node enroll`.
@@ -41,7 +41,8 @@ pub(crate) struct Enroll {
     /// File with the password
     #[arg(long, value_name = "FILE")]
     password_file: PathBuf,
-    /// The node's name, if there is one machine. Default: its serial number, or else its BMC's address
+    /// The node's name, if there is one machine. Default: its serial number, or else its BMC's
+    /// address
     #[arg(long)]
     name: Option<String>,
     /// Further keys for every node. With redfish_verify_ca, no certificate is pinned
