@@ -1,4 +1,4 @@
-//! What is asked of a machine's baseboard management controller (BMC), whatever it speaks.
+//! The protocol-independent interface to a baseboard management controller (BMC).
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -11,25 +11,25 @@ use crate::{
     WantedVolume,
 };
 
-/// What a machine boots next.
+/// The device for a machine's next boot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BootDevice {
-    /// The deploy ramdisk on a virtual CD, once: a machine that loses its conductor would boot it for ever.
+    /// The deploy ramdisk on a virtual CD. One-time, or a machine that loses its conductor would
+    /// keep booting it.
     Ramdisk,
-    /// What the network has for it.
+    /// Network boot.
     Network {
-        /// How it is asked.
         protocol: NetworkProtocol,
-        /// From now on, and not only once.
+        /// Persistent rather than one-time.
         lasting: bool,
     },
-    /// Its own disk.
+    /// The local disk.
     Disk,
-    /// The menus of its firmware, once.
+    /// The firmware setup, for one boot.
     Setup,
 }
 
-/// How firmware boots from the network.
+/// The network boot protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NetworkProtocol {
     /// DHCP and TFTP.
@@ -38,22 +38,20 @@ pub enum NetworkProtocol {
     UefiHttp,
 }
 
-/// What the light does by which a machine is found in its rack.
+/// The state of the identification LED.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Indicator {
-    /// It is lit.
     Lit,
-    /// It blinks.
     Blinking,
-    /// It is dark.
     Off,
 }
 
-/// Returns when the caller may give an order, and never once it may not any more. Awaited anew right before each
-/// request that changes something on the machine: an operation may send several, with long waits between them.
-pub type Entitled<'a> = &'a (dyn Fn() -> BoxFuture<'a, ()> + Send + Sync);
+/// Resolves while the caller holds its claim, and stays pending once the claim is lost. It is
+/// awaited right before each request that changes the machine, because an operation may send
+/// several with long waits between them.
+pub type FenceCheck<'a> = &'a (dyn Fn() -> BoxFuture<'a, ()> + Send + Sync);
 
-/// For callers that nobody contends with.
+/// A fence check that always passes, for callers that need no claim.
 #[must_use]
 pub fn unclaimed<'a>() -> BoxFuture<'a, ()> {
     Box::pin(std::future::ready(()))
@@ -68,80 +66,95 @@ fn unsupported<'a, T: Send + 'a>(operation: &'static str) -> Outcome<'a, T> {
 
 /// A machine's BMC.
 ///
-/// Every operation is safe to repeat: asked for what is already so, it succeeds and changes nothing that matters. One
-/// that is dropped in the middle leaves nothing behind that runs on. Success means that the machine *is* as asked, not
-/// only that the BMC took the order. Errors name BMC, request and answer, hold no secret, and say whether another
-/// attempt can help ([`HardwareError::is_retryable`]).
+/// Every operation is idempotent: if the machine is already in the requested state, it succeeds and
+/// changes nothing that matters. It is cancel-safe: dropping it leaves nothing running. Success
+/// means that the machine *is* in the requested state, not only that the BMC accepted the request.
+/// Errors name the BMC, the request and the response, contain no secret, and say whether a retry
+/// can help ([`HardwareError::is_retryable`]).
 pub trait Bmc: Debug + Send + Sync {
-    /// Resets a running machine without removing its power. With `gracefully`, its operating system is asked to.
+    /// Resets a running machine without removing its power. With `gracefully`, its operating system
+    /// is asked to.
     fn reset<'a>(
         &'a self,
         _gracefully: bool,
-        _entitled: Entitled<'a>,
+        _entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         unsupported("reset a machine")
     }
 
-    /// The type and limits of each BIOS setting, with the keys of Ironic's API. Empty if the BMC has no registry.
+    /// The type and limits of each BIOS setting, with the keys of Ironic's API. Empty if the BMC
+    /// has no registry.
     fn bios_registry(
         &self,
     ) -> BoxFuture<'_, Result<serde_json::Map<String, serde_json::Value>, HardwareError>> {
         Box::pin(std::future::ready(Ok(serde_json::Map::new())))
     }
 
-    /// Whether the machine is on. Changes nothing, so anybody may ask.
+    /// Whether the machine is on. Read-only, so it needs no claim.
     fn is_on(&self) -> BoxFuture<'_, Result<bool, HardwareError>>;
 
-    /// Sets what the machine boots the next time it is switched on; for [`BootDevice::Disk`], from then on wherever the
-    /// hardware can keep it. To be called while it is off: what a running machine does with it is up to its vendor.
-    /// [`HardwareError::NotSupported`] for a device that machines of the hardware type cannot boot. Never changes the boot mode.
+    /// Sets the device for the next power-on; [`BootDevice::Disk`] is persistent where the hardware
+    /// supports that. Call it while the machine is off, because the effect on a running one is
+    /// vendor-specific. Returns [`HardwareError::NotSupported`] for a device that the hardware type
+    /// cannot boot. Never changes the boot mode.
     fn set_boot_device<'a>(
         &'a self,
         device: BootDevice,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>>;
 
-    /// Has the machine boot from an ISO, which the BMC fetches from this URL, the next time it is switched on; with
-    /// `lasting`, from then on wherever the hardware can keep it. Beside it the machine sees a USB stick with the image at
-    /// `config_drive`, if there is to be one. To be called while it is off. [`HardwareError::NotSupported`] where there are
-    /// no virtual media. [`Bmc::set_boot_device`] takes both out again.
+    /// Sets the next power-on to boot an ISO, which the BMC fetches from the URL `iso`. With
+    /// `lasting`, this is persistent where the hardware supports that. `config_drive` is attached
+    /// as a USB stick. Call it while the machine is off. Returns [`HardwareError::NotSupported`]
+    /// without virtual media. [`Bmc::set_boot_device`] ejects both images.
     fn set_boot_iso<'a>(
         &'a self,
         iso: &'a str,
         config_drive: Option<&'a str>,
         lasting: bool,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>>;
 
-    /// Has the virtual CD drive hold the image that the BMC fetches from this URL, or nothing. Neither power nor what is booted
-    /// changes. [`HardwareError::NotSupported`] for an image where there are no virtual media. [`Bmc::set_boot_device`] takes it out, too.
+    /// Inserts the image at a URL into the virtual CD drive, or ejects it for `None`. Power and
+    /// boot device do not change. Inserting returns [`HardwareError::NotSupported`] without virtual
+    /// media. [`Bmc::set_boot_device`] also ejects the image.
     fn set_virtual_media<'a>(
         &'a self,
         image: Option<&'a str>,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>>;
 
-    /// Sets the light by which the machine is found, until it is set again. Many know only one way to be seen, which is then had for
-    /// [`Indicator::Lit`] and [`Indicator::Blinking`] alike.
+    /// Sets the identification LED until the next call. Many machines do not distinguish
+    /// [`Indicator::Lit`] from [`Indicator::Blinking`].
     fn set_indicator<'a>(
         &'a self,
         indicator: Indicator,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>>;
 
-    /// Switches it on. A machine that is on stays as it is.
-    fn power_on<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>>;
-
-    /// Switches it off, at once: what runs on it ends in the middle of whatever it does.
-    fn power_off<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>>;
-
-    /// Asks what runs on it to shut down, as a short press of its button does, and waits a while until it is off. An operating
-    /// system that takes longer, or does not listen, is an error that is worth another attempt.
-    fn shut_down<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>>;
-
-    /// Sends a non-maskable interrupt to a machine that is on. The one operation that does something each time.
-    fn inject_nmi<'a>(&'a self, entitled: Entitled<'a>)
+    /// Powers the machine on. Does nothing if it is already on.
+    fn power_on<'a>(&'a self, entitled: FenceCheck<'a>)
     -> BoxFuture<'a, Result<(), HardwareError>>;
+
+    /// Powers the machine off immediately, without a shutdown.
+    fn power_off<'a>(
+        &'a self,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>>;
+
+    /// Requests a graceful shutdown, like a short press of the power button, and waits for a
+    /// limited time. If the operating system is slower or ignores the request, the error is
+    /// retryable.
+    fn shut_down<'a>(
+        &'a self,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>>;
+
+    /// Sends a non-maskable interrupt to a running machine. This is not idempotent.
+    fn inject_nmi<'a>(
+        &'a self,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>>;
 
     /// The machine's identity and boot settings. Changes nothing.
     fn system_info(&self) -> BoxFuture<'_, Result<SystemInfo, HardwareError>> {
@@ -152,42 +165,43 @@ pub trait Bmc: Debug + Send + Sync {
     fn set_boot_mode<'a>(
         &'a self,
         _mode: BootMode,
-        _entitled: Entitled<'a>,
+        _entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         unsupported("change the boot mode")
     }
 
-    /// What there is to tell of the machine's firmware. Changes nothing, so anybody may ask.
+    /// The firmware versions and settings. Read-only, so it needs no claim.
     fn firmware(&self) -> BoxFuture<'_, Result<Firmware, HardwareError>>;
 
-    /// Changes the firmware or its settings. Success means that an update was carried out; whether the machine has taken settings
-    /// shows once it was started anew. [`HardwareError::NotSupported`], or the BMC's refusal, for what it cannot change.
+    /// Changes the firmware or its settings. On success an update is installed, while settings show
+    /// only after a restart. An unsupported change returns [`HardwareError::NotSupported`] or the
+    /// BMC's refusal.
     fn change_firmware<'a>(
         &'a self,
         change: FirmwareChange<'a>,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>>;
 
-    /// Opens the machine's serial console, which the BMC gives to one at a time; with `take_over`, also if another has it. Changes
-    /// nothing on the machine, so anybody may ask.
+    /// Opens the serial console, which the BMC grants to one client at a time. `take_over`
+    /// disconnects the current one. Does not change the machine, so it needs no claim.
     fn serial_console(
         &self,
         take_over: bool,
     ) -> BoxFuture<'_, Result<SerialConsole, HardwareError>>;
 
-    /// Has the machine boot the system that was just installed on its disk. Like [`BootDevice::Disk`], except where the firmware
-    /// must be left to follow its own boot entries.
-    fn boot_installed_system<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+    /// Has the machine boot the system that was just installed on its disk. Like
+    /// [`BootDevice::Disk`], except where the firmware must be left to follow its own boot entries.
+    fn boot_installed_system<'a>(&'a self, entitled: FenceCheck<'a>) -> Outcome<'a, ()> {
         self.set_boot_device(BootDevice::Disk, entitled)
     }
 
-    /// Repeats a lasting [`Bmc::set_boot_iso`] before a boot, for BMCs that keep the setting for one boot only or have lost the
-    /// media. Media that are still attached are left alone.
+    /// Repeats a lasting [`Bmc::set_boot_iso`] before a boot, for BMCs that keep the setting for
+    /// one boot only or have lost the media. Media that are still attached are left alone.
     fn renew_boot_iso<'a>(
         &'a self,
         _iso: &'a str,
         _config_drive: Option<&'a str>,
-        _entitled: Entitled<'a>,
+        _entitled: FenceCheck<'a>,
     ) -> Outcome<'a, ()> {
         Box::pin(std::future::ready(Ok(())))
     }
@@ -207,12 +221,13 @@ pub trait Bmc: Debug + Send + Sync {
         Box::pin(std::future::ready(Ok(HealthReport::default())))
     }
 
-    /// Has the BMC fetch and install a firmware image. Unlike [`FirmwareChange::Update`], it returns when only a restart is missing.
+    /// Has the BMC fetch and install a firmware image. Unlike [`FirmwareChange::Update`], it
+    /// returns when only a restart is missing.
     fn update_firmware<'a>(
         &'a self,
         component: &'a str,
         url: &'a str,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> Outcome<'a, Update> {
         let change = self.change_firmware(FirmwareChange::Update { component, url }, entitled);
         Box::pin(async { change.await.map(|()| Update::Done) })
@@ -223,7 +238,7 @@ pub trait Bmc: Debug + Send + Sync {
         &'a self,
         _component: &'a str,
         _file: FirmwareFile,
-        _entitled: Entitled<'a>,
+        _entitled: FenceCheck<'a>,
     ) -> Outcome<'a, Option<StagedTask>> {
         unsupported("upload firmware")
     }
@@ -238,7 +253,8 @@ pub trait Bmc: Debug + Send + Sync {
         unsupported("configure RAID controllers")
     }
 
-    /// For each wanted volume, the one that exists for it, if any. An error if the others would not fit. Read-only.
+    /// For each wanted volume, the one that exists for it, if any. An error if the others would not
+    /// fit. Read-only.
     fn match_volumes<'a>(
         &'a self,
         _wanted: &'a [WantedVolume],
@@ -251,7 +267,7 @@ pub trait Bmc: Debug + Send + Sync {
     fn create_volumes<'a>(
         &'a self,
         _wanted: &'a [WantedVolume],
-        _entitled: Entitled<'a>,
+        _entitled: FenceCheck<'a>,
     ) -> Outcome<'a, Vec<StagedTask>> {
         unsupported("configure RAID controllers")
     }
@@ -261,17 +277,18 @@ pub trait Bmc: Debug + Send + Sync {
     fn delete_volumes<'a>(
         &'a self,
         _keep: &'a [String],
-        _entitled: Entitled<'a>,
+        _entitled: FenceCheck<'a>,
     ) -> Outcome<'a, Vec<StagedTask>> {
         unsupported("configure RAID controllers")
     }
 
-    /// Does something to the BMC itself.
-    fn maintain<'a>(&'a self, _upkeep: Upkeep, _entitled: Entitled<'a>) -> Outcome<'a, ()> {
+    /// Runs a maintenance operation on the BMC itself.
+    fn maintain<'a>(&'a self, _upkeep: Upkeep, _entitled: FenceCheck<'a>) -> Outcome<'a, ()> {
         unsupported("restart its BMC or clear its jobs")
     }
 
-    /// Reads or changes event subscriptions, which do not affect the machine. The result has the form of Ironic's vendor methods.
+    /// Reads or changes event subscriptions, which do not affect the machine. The result has the
+    /// form of Ironic's vendor methods.
     fn subscriptions<'a>(
         &'a self,
         _operation: Subscriptions<'a>,
@@ -312,7 +329,7 @@ pub trait Bmc: Debug + Send + Sync {
 
     /// As [`Self::power_off`], but also sent if the BMC reports the machine as off. Some do so for
     /// a running machine after their own restart.
-    fn force_off<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+    fn force_off<'a>(&'a self, entitled: FenceCheck<'a>) -> Outcome<'a, ()> {
         self.power_off(entitled)
     }
 
@@ -321,7 +338,7 @@ pub trait Bmc: Debug + Send + Sync {
     fn eject_media<'a>(
         &'a self,
         _mark: Option<&'a str>,
-        _entitled: Entitled<'a>,
+        _entitled: FenceCheck<'a>,
     ) -> Outcome<'a, ()> {
         Box::pin(std::future::ready(Ok(())))
     }
@@ -371,7 +388,7 @@ pub trait Bmc: Debug + Send + Sync {
         &'a self,
         wanted: &'a [WantedVolume],
         kept: &'a [(String, Disk)],
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> Outcome<'a, Vec<StagedTask>> {
         if kept.is_empty() {
             self.create_volumes(wanted, entitled)

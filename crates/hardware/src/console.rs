@@ -1,24 +1,26 @@
-//! A machine's serial port, whatever carries it.
+//! A serial console, independent of its transport.
 
 use tokio::io::{DuplexStream, duplex};
 use tokio::task::JoinHandle;
 
 use crate::HardwareError;
 
-/// Bytes that wait for a slow side, each way.
+/// Buffer size in each direction.
 const BUFFER_BYTES: usize = 16 * 1024;
 
 /// An open serial console.
 #[derive(Debug)]
 pub struct SerialConsole {
-    /// What is written is typed, what is read was printed. Shut down, it ends once all was typed; dropped, at once.
+    /// Writes are console input, and reads are its output. A shutdown closes the console once all
+    /// input is sent; dropping the stream closes it immediately.
     pub line: DuplexStream,
-    /// Ends when the BMC has let go of the console, so that the next one gets it. An error when it did so of itself.
+    /// Completes when the BMC has released the console for the next client. Fails if the BMC closed
+    /// it.
     pub end: JoinHandle<Result<(), HardwareError>>,
 }
 
 impl SerialConsole {
-    /// One that `carry` carries, as a task of its own: it is to have its end also when nobody waits for that.
+    /// Spawns `carry` to relay the console, so that it closes cleanly even if nobody awaits it.
     pub(crate) fn carried_by<F>(carry: impl FnOnce(DuplexStream) -> F) -> Self
     where
         F: Future<Output = Result<(), HardwareError>> + Send + 'static,

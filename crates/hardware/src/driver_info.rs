@@ -4,10 +4,10 @@ use serde_json::{Map, Value};
 
 use crate::HardwareError;
 
-/// Stands for a secret's value.
+/// The placeholder for a secret.
 pub(crate) const MASK: &str = "******";
 
-/// A text, or nothing when the key is absent or null.
+/// An optional string. Null is treated as absent.
 pub(crate) fn text<'a>(
     info: &'a Map<String, Value>,
     key: &'static str,
@@ -19,7 +19,7 @@ pub(crate) fn text<'a>(
     }
 }
 
-/// A text that must be there and not be empty.
+/// A required, non-empty string.
 pub(crate) fn required<'a>(
     info: &'a Map<String, Value>,
     key: &'static str,
@@ -29,7 +29,7 @@ pub(crate) fn required<'a>(
         .ok_or(HardwareError::DriverInfoMissing { key, hint: "" })
 }
 
-/// A number, or a number as text: command lines give the latter.
+/// Accepts a number or a numeric string, which command lines produce.
 pub(crate) fn number(
     info: &Map<String, Value>,
     key: &'static str,
@@ -46,7 +46,7 @@ pub(crate) fn number(
     }
 }
 
-/// The error for a key that holds something else than it may.
+/// The error for an invalid value. Secrets are masked.
 pub(crate) fn wrong(key: &'static str, value: &Value, reason: &'static str) -> HardwareError {
     let value = match value {
         _ if key.contains("password") || key.ends_with("_key") => MASK.to_owned(),

@@ -1,80 +1,75 @@
-//! What can go wrong with a machine.
+//! The errors of all drivers.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-/// A machine that did not do as asked.
+/// A failed hardware operation.
 #[derive(Debug, thiserror::Error)]
 pub enum HardwareError {
-    /// No such hardware type here.
+    /// This conductor does not have the hardware type.
     #[error("driver `{driver}` is not a hardware type of this conductor, which has: {known}")]
     UnknownDriver {
         /// The node's driver.
         driver: String,
-        /// What there is.
+        /// The available hardware types.
         known: String,
     },
-    /// The node's `driver_info` does not say what is needed.
+    /// A value in the node's `driver_info` is invalid.
     #[error("driver_info.{key} `{value}` {reason}")]
     DriverInfo {
-        /// The key.
         key: &'static str,
-        /// Its value; never a secret's.
+        /// The value, masked if it is a secret.
         value: String,
-        /// What is wrong with it.
+        /// The rule that the value violates.
         reason: &'static str,
     },
-    /// A key of `driver_info` that cannot be done without.
+    /// A required key of `driver_info` is missing.
     #[error("driver_info.{key} is missing{hint}")]
     DriverInfoMissing {
-        /// The key.
         key: &'static str,
-        /// Where else it is looked for, or nothing.
+        /// Names other places where the value can be set; may be empty.
         hint: &'static str,
     },
-    /// A secret of the node that cannot be had.
+    /// A secret of the node cannot be read.
     #[error("{reason}")]
     Secret {
-        /// Which, and the way out.
+        /// Names the secret and a fix.
         reason: String,
     },
-    /// The BMC could not be reached, refused, or answered what cannot be understood.
+    /// The BMC is unreachable, refused the request, or sent an invalid response.
     #[error("BMC {address}: {request}: {answer}")]
     Bmc {
-        /// Where the BMC is.
+        /// The BMC's address.
         address: String,
         /// Method and path, or the command.
         request: String,
-        /// What came back, in the BMC's own words as far as there are any.
+        /// The response, with the BMC's own message if it sent one.
         answer: String,
-        /// Whether the same request may be answered differently later.
+        /// Whether a retry may succeed.
         retryable: bool,
     },
-    /// Something that machines of a hardware type cannot do.
+    /// The hardware type does not support the operation.
     #[error("{} cannot {operation}", hardware_type(driver))]
     NotSupported {
         /// The hardware type. Empty where it is not known.
         driver: &'static str,
-        /// What was asked for.
+        /// The requested operation.
         operation: &'static str,
     },
-    /// A program that this host must have.
+    /// A required program cannot be started.
     #[error("cannot run `{program}`; it is in the package of the same name")]
     Program {
         /// Its name or path.
         program: PathBuf,
-        /// What the system says.
         #[source]
         source: std::io::Error,
     },
     /// The simulated machine's files cannot be read or written.
     #[error("cannot {action} {path}")]
     Io {
-        /// What was attempted.
+        /// The failed file operation.
         action: &'static str,
-        /// On which file.
         path: PathBuf,
-        /// What the system says.
         #[source]
         source: std::io::Error,
     },
@@ -94,7 +89,8 @@ fn hardware_type(driver: &str) -> String {
 }
 
 impl HardwareError {
-    /// Whether the BMC rejected the credentials. Each repeat brings the account closer to being locked.
+    /// Whether the BMC rejected the credentials. Each repeat brings the account closer to being
+    /// locked.
     #[must_use]
     pub fn is_login_rejected(&self) -> bool {
         matches!(self, Self::Bmc { answer, retryable: false, .. } if answer.contains(LOGIN_ADVICE))
@@ -115,7 +111,7 @@ impl HardwareError {
             | Self::DriverInfo { .. }
             | Self::NotSupported { .. }
             | Self::DriverInfoMissing { .. } => false,
-            // A host that is out of processes for a moment is another matter than one without the program.
+            // Running out of processes is transient, but a missing program is not.
             Self::Program { source, .. } => {
                 !matches!(source.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied)
             }

@@ -1,16 +1,16 @@
-//! A machine's firmware as its BMC tells it, and what can be changed of it.
+//! Firmware versions and settings, and changes to them.
 
 use futures::stream::BoxStream;
 use serde_json::{Map, Value};
 
-/// What a BMC tells of a machine's firmware.
+/// A machine's firmware, as its BMC reports it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Firmware {
-    /// Settings of the BIOS by name: texts, numbers and truth values.
+    /// BIOS settings by name: strings, numbers and booleans.
     pub bios: Map<String, Value>,
-    /// Whether the machine boots only what is signed; none where it does not say.
+    /// Whether Secure Boot is enabled; `None` if it is not reported.
     pub secure_boot: Option<bool>,
-    /// Parts and their versions.
+    /// Component names and versions.
     pub components: Vec<(String, String)>,
 }
 
@@ -35,18 +35,18 @@ impl Firmware {
     }
 }
 
-/// What a BMC can be told to change. All but an update counts from the machine's next start on.
+/// A firmware change. All except an update take effect at the next boot.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum FirmwareChange<'a> {
-    /// These settings of the BIOS.
+    /// Changes these BIOS settings.
     Bios(&'a Map<String, Value>),
-    /// All settings of the BIOS, back to what it came with.
+    /// Resets the BIOS to its factory defaults.
     ResetBios,
-    /// Whether the machine boots only what is signed.
+    /// Enables or disables Secure Boot.
     SecureBoot(bool),
-    /// A part's image, which the BMC fetches from a URL.
+    /// Installs an image, which the BMC fetches from a URL.
     Update {
-        /// As the BMC names the part; one that it does not know is left to the image.
+        /// The BMC's name for the component. If it is unknown, the image determines the target.
         component: &'a str,
         /// `http://` or `https://`.
         url: &'a str,
@@ -99,9 +99,7 @@ pub enum Update {
 pub struct FirmwareFile {
     /// The file name, from which some BMCs infer the format.
     pub name: String,
-    /// Its size.
     pub size_bytes: u64,
-    /// Its content.
     pub content: BoxStream<'static, std::io::Result<Vec<u8>>>,
 }
 

@@ -1,6 +1,6 @@
 //! A machine's sensors and event log, as its BMC reports them.
 
-/// Log entries that are read.
+/// Maximum number of log entries to read.
 pub(crate) const LOG_ENTRIES_MAX: usize = 20;
 
 /// The condition of a machine or a component, or the severity of an event.
@@ -25,12 +25,10 @@ pub struct HealthReport {
     pub log: Vec<LogEntry>,
 }
 
-/// A sensor.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Sensor {
     /// The BMC's name for it.
     pub name: String,
-    /// Its reading.
     pub value: Option<f64>,
     /// `Cel`, `RPM`, `%`, `V`, `A`, `W`, or the BMC's own word.
     pub unit: String,
@@ -43,9 +41,7 @@ pub struct Sensor {
 pub struct LogEntry {
     /// The time by the BMC's clock, in its format.
     pub at: String,
-    /// Its severity.
     pub severity: Option<Health>,
-    /// Its text.
     pub message: String,
 }
 

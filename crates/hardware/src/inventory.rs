@@ -41,13 +41,9 @@ pub struct Inventory {
 pub struct Disk {
     /// The BMC's id for it.
     pub id: String,
-    /// Its capacity.
     pub size_bytes: u64,
-    /// Its model.
     pub model: String,
-    /// Its manufacturer.
     pub vendor: String,
-    /// Its serial number.
     pub serial: String,
     /// Its world wide name, as udev writes it.
     pub wwn: String,

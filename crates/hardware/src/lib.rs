@@ -1,8 +1,8 @@
-//! How machines are reached from outside: power, boot device, virtual media, indicator, firmware and serial console. One module for each hardware type;
-//! knows nothing of deployments.
+//! Out-of-band management: power, boot device, virtual media, indicator, firmware and serial
+//! console. There is one module for each hardware type, and none depends on deployments.
 //!
-//! Every hardware type implements the contract of [`Bmc`]; `tests/hardware/conformance` holds each of them against it, with
-//! a peer that others wrote.
+//! Every hardware type implements the contract of [`Bmc`]. `tests/hardware/conformance` tests that
+//! against third-party simulators.
 //!
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
 //! release; programs should use `bessemer-client` and `bessemer-proto`.
@@ -27,7 +27,9 @@ mod ssh;
 mod system;
 
 pub use address::check_address;
-pub use bmc::{Bmc, BootDevice, Entitled, Indicator, NetworkProtocol, unclaimed};
+/// The former name of [`FenceCheck`].
+pub use bmc::FenceCheck as Entitled;
+pub use bmc::{Bmc, BootDevice, FenceCheck, Indicator, NetworkProtocol, unclaimed};
 pub use console::SerialConsole;
 pub use error::HardwareError;
 pub use firmware::{

@@ -1,4 +1,5 @@
-//! Hardware type `manual-management`: a machine without a BMC. A person powers it on and has it boot from the network.
+//! Hardware type `manual-management`: a machine without a BMC. A person powers it on and has it
+//! boot from the network.
 
 use std::future::ready;
 use std::sync::atomic::AtomicBool;
@@ -8,7 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use crate::{
-    Bmc, BootDevice, Entitled, Firmware, FirmwareChange, HardwareError, Indicator, SerialConsole,
+    Bmc, BootDevice, FenceCheck, Firmware, FirmwareChange, HardwareError, Indicator, SerialConsole,
 };
 
 type Done<'a, T = ()> = BoxFuture<'a, Result<T, HardwareError>>;
@@ -41,7 +42,7 @@ impl Bmc for Machine {
         ready(Ok(self.is_on.load(Relaxed))).boxed()
     }
 
-    fn set_boot_device<'a>(&'a self, _: BootDevice, _: Entitled<'a>) -> Done<'a> {
+    fn set_boot_device<'a>(&'a self, _: BootDevice, _: FenceCheck<'a>) -> Done<'a> {
         ready(Ok(())).boxed()
     }
 
@@ -50,36 +51,36 @@ impl Bmc for Machine {
         _: &'a str,
         _: Option<&'a str>,
         _: bool,
-        _: Entitled<'a>,
+        _: FenceCheck<'a>,
     ) -> Done<'a> {
         refuse("boot from an ISO")
     }
 
-    fn set_virtual_media<'a>(&'a self, image: Option<&'a str>, _: Entitled<'a>) -> Done<'a> {
+    fn set_virtual_media<'a>(&'a self, image: Option<&'a str>, _: FenceCheck<'a>) -> Done<'a> {
         if image.is_some() { refuse("attach an image") } else { ready(Ok(())).boxed() }
     }
 
-    fn set_indicator<'a>(&'a self, _: Indicator, _: Entitled<'a>) -> Done<'a> {
+    fn set_indicator<'a>(&'a self, _: Indicator, _: FenceCheck<'a>) -> Done<'a> {
         refuse("set an indicator")
     }
 
-    fn power_on<'a>(&'a self, _: Entitled<'a>) -> Done<'a> {
+    fn power_on<'a>(&'a self, _: FenceCheck<'a>) -> Done<'a> {
         self.record(true)
     }
 
-    fn power_off<'a>(&'a self, _: Entitled<'a>) -> Done<'a> {
+    fn power_off<'a>(&'a self, _: FenceCheck<'a>) -> Done<'a> {
         self.record(false)
     }
 
-    fn shut_down<'a>(&'a self, _: Entitled<'a>) -> Done<'a> {
+    fn shut_down<'a>(&'a self, _: FenceCheck<'a>) -> Done<'a> {
         self.record(false)
     }
 
-    fn reset<'a>(&'a self, _: bool, _: Entitled<'a>) -> Done<'a> {
+    fn reset<'a>(&'a self, _: bool, _: FenceCheck<'a>) -> Done<'a> {
         self.record(true)
     }
 
-    fn inject_nmi<'a>(&'a self, _: Entitled<'a>) -> Done<'a> {
+    fn inject_nmi<'a>(&'a self, _: FenceCheck<'a>) -> Done<'a> {
         refuse("inject an NMI")
     }
 
@@ -87,7 +88,7 @@ impl Bmc for Machine {
         ready(Ok(Firmware::default())).boxed()
     }
 
-    fn change_firmware<'a>(&'a self, _: FirmwareChange<'a>, _: Entitled<'a>) -> Done<'a> {
+    fn change_firmware<'a>(&'a self, _: FirmwareChange<'a>, _: FenceCheck<'a>) -> Done<'a> {
         refuse("change firmware or its settings")
     }
 

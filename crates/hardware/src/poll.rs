@@ -1,4 +1,4 @@
-//! Waiting until a machine is as asked.
+//! Polling with exponential backoff.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -14,16 +14,17 @@ pub(crate) const FORCE_OFF_DELAY: Duration = Duration::from_secs(5);
 /// How long a power state may take to change: Ironic's `power_state_change_timeout`.
 pub(crate) const POWER_LIMIT: Duration = Duration::from_secs(60);
 
-/// First pause between two looks; doubled up to [`PAUSE_MAX`]. Simulators are done within it, servers take seconds.
+/// The initial backoff, doubled up to [`PAUSE_MAX`]. Simulators finish within it; servers take
+/// seconds.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
-/// Longest pause: a BMC is a slow computer that has others to answer.
+/// The maximum backoff. BMCs are slow, and have other clients.
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// Looks until `look` finds what it looks for; `None` when it has not within `limit`.
+/// Polls `look` until it returns a value. Returns `None` after `limit`.
 ///
 /// # Errors
-/// The look's own.
+/// The first error of `look`.
 pub(crate) async fn until<T, F>(
     limit: Duration,
     look: impl Fn() -> F,
@@ -34,7 +35,7 @@ where
     paced(limit, PAUSE..=PAUSE_MAX, look).await
 }
 
-/// The same, with pauses that double from the start of `pauses` to its end.
+/// Like [`until`], with a backoff that doubles from the start of `pauses` to its end.
 pub(crate) async fn paced<T, F>(
     limit: Duration,
     pauses: RangeInclusive<Duration>,

@@ -1,4 +1,4 @@
-//! What a family of BMCs needs beyond what it advertises. This is the only table of vendor behaviour.
+//! Vendor quirks that BMCs do not advertise. This is the only table of vendor behaviour.
 
 use serde_json::{Map, Value};
 
@@ -20,13 +20,15 @@ pub(crate) struct Profile {
     enterprise_numbers: &'static [u32],
     /// Boot sources that mean the virtual CD, in order of preference.
     pub(crate) cd_sources: &'static [&'static str],
-    /// A change of `Boot` must state target, duration and mode. Other BMCs refuse values that are unchanged.
+    /// A change of `Boot` must state target, duration and mode. Other BMCs refuse values that are
+    /// unchanged.
     pub(crate) needs_full_boot_request: bool,
     /// The virtual CD can only be chosen as boot device by importing a Dell configuration profile.
     pub(crate) boots_cd_by_dell_import: bool,
     /// Pending settings are applied by jobs in Dell's queue.
     pub(crate) has_dell_jobs: bool,
-    /// In UEFI mode, a disk override after an installation makes the firmware restore its old boot entries.
+    /// In UEFI mode, a disk override after an installation makes the firmware restore its old boot
+    /// entries.
     pub(crate) keeps_uefi_boot_order: bool,
     /// The beginning of the ids of the virtual drives that accept a URL.
     pub(crate) drive_prefix: &'static str,
@@ -66,7 +68,8 @@ const STANDARD: Profile = Profile {
 
 /// The first entry that matches applies.
 const PROFILES: &[Profile] = &[
-    // Source: bmcweb, `virtual_media.hpp`. It comes first because Supermicro and NVIDIA ship it under their own names.
+    // Source: bmcweb, `virtual_media.hpp`. It comes first because Supermicro and NVIDIA ship it
+    // under their own names.
     Profile {
         name: "openbmc",
         manager_model: Some("openbmc"),
@@ -75,7 +78,8 @@ const PROFILES: &[Profile] = &[
         ssh_console_port: Some(2200),
         ..STANDARD
     },
-    // Source: Ironic, `redfish/boot.py`. `Cd` is the virtual drive only in iDRAC 9 with firmware 6 or 7.
+    // Source: Ironic, `redfish/boot.py`. `Cd` is the virtual drive only in iDRAC 9 with firmware 6
+    // or 7.
     Profile {
         name: "dell",
         vendors: &["dell"],
@@ -84,7 +88,8 @@ const PROFILES: &[Profile] = &[
         ssh_console: Some("console com2"),
         ..STANDARD
     },
-    // Source: Ironic, `drac/boot.py`. iDRAC 8, older iDRAC 9, and iDRAC 10, whose versions start again at 1.
+    // Source: Ironic, `drac/boot.py`. iDRAC 8, older iDRAC 9, and iDRAC 10, whose versions start
+    // again at 1.
     Profile {
         name: "dell-oem",
         vendors: &["dell"],

@@ -19,7 +19,7 @@ pub(crate) struct Level {
     drives_min: usize,
     /// The number of drives is a multiple of this.
     step: usize,
-    /// How many of so many drives hold data.
+    /// The number of data drives, given the total.
     data_drives: fn(u64) -> u64,
 }
 
@@ -49,7 +49,6 @@ pub struct WantedVolume {
     pub level: String,
     /// `None` for all the space that its drives have.
     pub size_bytes: Option<u64>,
-    /// Its name.
     pub name: Option<String>,
     /// The id of the controller; `None` for the first one that fits.
     pub controller: Option<String>,
@@ -70,7 +69,6 @@ pub struct WantedVolume {
 pub struct Volume {
     /// Its id, size and world wide name.
     pub disk: Disk,
-    /// Its name.
     pub name: String,
     /// The id of its controller.
     pub controller: String,
@@ -135,8 +133,8 @@ impl Placement<'_> {
     }
 }
 
-/// Places every volume, in the order of `wanted`. A volume that exists as wanted is kept, so the plan can be made again after
-/// an interruption.
+/// Places every volume, in the order of `wanted`. A volume that exists as wanted is kept, so the
+/// plan can be made again after an interruption.
 ///
 /// # Errors
 /// The first volume that does not fit, and the drives that there are.

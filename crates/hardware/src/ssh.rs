@@ -215,7 +215,7 @@ impl Target {
     ) -> Result<(), HardwareError> {
         let Session { mut child, mut stdin, mut stdout, _files } = session;
         let (mut typed, mut printed) = split(line);
-        let type_in = async {
+        let forward_input = async {
             copy(&mut typed, &mut stdin).await.ok();
             sleep(LINGER).await;
         };
@@ -224,7 +224,7 @@ impl Target {
             copy_buf(&mut stdout, &mut printed).await
         };
         let has_bmc_left = tokio::select! {
-            () = type_in => false,
+            () = forward_input => false,
             shown = show => shown.is_ok(),
         };
         if has_bmc_left {

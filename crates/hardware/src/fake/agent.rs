@@ -1,5 +1,4 @@
-//! What runs on a simulated machine while it is booted into the ramdisk: a real agent, as a process of its own or as a
-//! task of this one.
+//! Runs a real agent, as a process or a task, while a simulated machine is booted into the ramdisk.
 
 use std::collections::HashMap;
 use std::fs;
@@ -15,27 +14,27 @@ use tokio_util::sync::CancellationToken;
 use super::io;
 use crate::HardwareError;
 
-/// How long a killed agent may take to be gone; the kernel needs no more than what a large write to disk takes.
-const DEATH_LIMIT: Duration = Duration::from_secs(30);
+/// Timeout for a killed agent to exit. The kernel needs at most the time of one large disk write.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What an agent is told at boot.
+/// An agent's boot parameters.
 #[derive(Debug, Clone)]
 pub struct AgentBoot {
-    /// Where it looks up its node.
+    /// The members' URLs, for the node lookup.
     pub api_urls: Vec<String>,
-    /// The authority that it believes, if it speaks TLS.
+    /// The CA certificate that an agent trusts, if it uses TLS.
     pub ca_file: Option<PathBuf>,
     /// The machine's network interfaces.
     pub mac_addresses: Vec<String>,
     /// The file that is the machine's disk.
     pub disk: PathBuf,
-    /// The machine's memory: gone when the power goes.
+    /// Simulates the machine's memory, so it does not survive a power cycle.
     pub state_dir: PathBuf,
-    /// Where its plug-ins are, if not where they usually are.
+    /// Overrides the agent's plug-in directory.
     pub steps_dir: Option<PathBuf>,
 }
 
-/// What starts and stops agents.
+/// Starts and stops agents.
 #[derive(Debug, Clone)]
 pub enum AgentRunner {
     /// A process of its own, which outlives this one.
@@ -66,7 +65,7 @@ impl std::fmt::Debug for InProcessAgents {
 }
 
 impl InProcessAgents {
-    /// Agents are what `run` does.
+    /// `run` is called for each agent that is started.
     #[must_use]
     pub fn new(run: Arc<RunAgent>) -> Self {
         Self { run, running: Arc::default() }
@@ -84,7 +83,7 @@ impl InProcessAgents {
         if let Some(Running { cancel, task }) = running {
             cancel.cancel();
             task.abort();
-            // An aborted task answers with an error; either way it is gone.
+            // An aborted task returns an error; either way it has ended.
             task.await.ok();
         }
     }
@@ -137,12 +136,12 @@ fn spawn(program: &Path, machine: &Path, boot: &AgentBoot) -> Result<(), Hardwar
     if let Some(steps_dir) = &boot.steps_dir {
         command.arg("--steps-dir").arg(steps_dir);
     }
-    // The machine is a part of this host: nobody is to log in to that.
+    // The machine is simulated on this host, so rescue must not enable a login.
     command.arg("--rescue-program").arg("/bin/true");
-    // A group of its own: a signal meant for the conductor's must not reach the machine.
+    // A separate process group, so that signals for the conductor do not reach the agent.
     command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
     let agent = command.spawn().map_err(io("start", program))?;
-    // The kernel lets us go on a moment before the process shows its arguments, by which it is found again.
+    // `spawn` can return just before /proc shows the arguments by which the agent is found later.
     while let Some(pid) = agent.id()
         && fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.is_empty())
         && !is_zombie(pid)
@@ -152,14 +151,14 @@ fn spawn(program: &Path, machine: &Path, boot: &AgentBoot) -> Result<(), Hardwar
     Ok(())
 }
 
-/// Whether a process has ended and only its parent has not been told yet.
+/// Whether a process has exited, even if it has not been reaped yet.
 fn is_zombie(pid: u32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(") ").is_none_or(|(_, rest)| rest.starts_with('Z'))
 }
 
 async fn kill(boot: &AgentBoot) -> Result<(), HardwareError> {
-    let deadline = tokio::time::Instant::now() + DEATH_LIMIT;
+    let deadline = tokio::time::Instant::now() + EXIT_TIMEOUT;
     loop {
         let agents = agents_of(boot)?;
         if agents.is_empty() {
@@ -171,16 +170,16 @@ async fn kill(boot: &AgentBoot) -> Result<(), HardwareError> {
             return Err(HardwareError::Io { action: "kill the agent that writes", path, source });
         }
         for agent in agents {
-            // Gone in the meantime is as good.
+            // The process may have exited already.
             kill_process(agent, Signal::KILL).ok();
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// The processes that were started with this machine's memory as state directory, and those of the agent's plug-ins: a
-/// machine without power runs nothing. Told by their command line, which is
-/// there before `spawn` returns: a list of our own would miss one if this process died while it wrote it.
+/// The machine's agents and their plug-ins, all of which a power-off must kill. Agents are
+/// identified by the state directory on their command line, which is visible before `spawn`
+/// returns. A list of PIDs could miss one if this process died while writing it.
 fn agents_of(boot: &AgentBoot) -> Result<Vec<Pid>, HardwareError> {
     let proc = Path::new("/proc");
     let state_dir = boot.state_dir.as_os_str().as_encoded_bytes();
@@ -199,7 +198,8 @@ fn agents_of(boot: &AgentBoot) -> Result<Vec<Pid>, HardwareError> {
     Ok(agents)
 }
 
-/// Whether a process is of a plug-in of the machine's agent, which tells those where its memory is.
+/// Whether a process belongs to a plug-in, judging by the state directory that the agent puts in
+/// its environment.
 fn is_started_by_agent(process: &Path, state_dir: &[u8]) -> bool {
     let environment = fs::read(process.join("environ")).unwrap_or_default();
     environment
@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_agent_process_is_started_and_killed() {
+    async fn starts_and_kills_agent_process() {
         let home = tempfile::tempdir().unwrap();
         let program = home.path().join("agent");
         fs::write(&program, "#!/bin/sh\nwhile :; do sleep 1; done\n").unwrap();

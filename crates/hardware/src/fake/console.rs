@@ -1,4 +1,4 @@
-//! The serial console of a simulated machine: what it says when it boots. Nothing on it listens to what is typed.
+//! The serial console of a simulated machine. It shows the boot messages, and discards input.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -9,14 +9,14 @@ use tokio::io::{AsyncWriteExt, DuplexStream, copy, sink, split};
 use super::{Machine, io};
 use crate::{HardwareError, SerialConsole};
 
-/// How often it is looked whether the machine has said more.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// Poll interval for new output.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Most that is shown at once.
+/// Maximum size of one read.
 const SHOWN_BYTES_MAX: u64 = 4096;
 
 impl Machine {
-    /// Shows what the machine says from now on.
+    /// Opens the console at the current end of the log.
     pub(super) fn open_console(&self) -> Result<SerialConsole, HardwareError> {
         self.assemble()?;
         let path = self.directory.join("console.log");
@@ -30,7 +30,7 @@ impl Machine {
     }
 }
 
-/// Shows what is added to the log, for as long as somebody is at the other end.
+/// Follows the log until the client disconnects.
 async fn show(mut log: File, line: DuplexStream) -> std::io::Result<()> {
     let (mut typed, mut printed) = split(line);
     let mut nowhere = sink();
@@ -38,12 +38,12 @@ async fn show(mut log: File, line: DuplexStream) -> std::io::Result<()> {
         loop {
             let mut said = Vec::new();
             log.by_ref().take(SHOWN_BYTES_MAX).read_to_end(&mut said)?;
-            // As terminals want it.
+            // Terminals need CRLF.
             let said = String::from_utf8_lossy(&said).replace('\n', "\r\n");
             if printed.write_all(said.as_bytes()).await.is_err() {
                 return Ok::<_, std::io::Error>(());
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {

@@ -1,5 +1,5 @@
-//! The firmware of a simulated machine, in its file `firmware`. Settings count from the next start on; an image is not fetched, it
-//! is taken for the version that its URL ends in.
+//! The firmware of a simulated machine, stored in its file `firmware`. Settings apply at the next
+//! boot. An update fetches nothing, and takes its version from the end of the URL.
 
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ const FILE: &str = "firmware";
 
 pub(super) const BOOT_MODE_FILE: &str = "boot_mode";
 
-/// As it comes.
+/// The factory defaults.
 fn usual() -> Value {
     json!({
         "bios": {"BootMode": "UEFI", "LogicalProc": "Enabled", "ProcTurboMode": "Enabled"},
@@ -61,7 +61,7 @@ impl Machine {
         self.write(FILE, &stored.to_string())
     }
 
-    /// What a start does: settings that were ordered before it count from now on.
+    /// Applies the pending settings, as a boot does.
     pub(super) fn start_firmware(&self) -> Result<(), HardwareError> {
         let mut stored = self.stored_firmware()?;
         let next = stored["next"].as_object().cloned().unwrap_or_default();
@@ -80,7 +80,7 @@ impl Machine {
         if !self.directory.join(FILE).exists() {
             return Ok(usual());
         }
-        // Somebody may have written into it by hand.
+        // The file may have been edited by hand.
         Ok(serde_json::from_str(&self.read(FILE)?)
             .ok()
             .filter(Value::is_object)

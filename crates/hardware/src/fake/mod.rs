@@ -1,5 +1,6 @@
-//! Hardware type `fake`: simulated machines. Each is a directory with a power switch, a boot device and a disk; its
-//! "BMC" is the file system, so every conductor on the host can drive it, and it outlives them all.
+//! Hardware type `fake`: simulated machines. Each is a directory with a power switch, a boot device
+//! and a disk; its "BMC" is the file system, so every conductor on the host can drive it, and it
+//! outlives them all.
 //!
 //! Powered on with the ramdisk as boot device, it runs a real agent against its disk.
 
@@ -19,25 +20,26 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::{Map, Value};
 
 use crate::{
-    Bmc, BootDevice, BootMode, Entitled, Firmware, FirmwareChange, HardwareError, Indicator,
+    Bmc, BootDevice, BootMode, FenceCheck, Firmware, FirmwareChange, HardwareError, Indicator,
     SerialConsole, SystemInfo,
 };
 
-/// Disk of a machine that does not say how large its disk is.
+/// The default for `driver_info.disk_bytes`.
 const DISK_BYTES_DEFAULT: u64 = 10 * 1024 * 1024 * 1024;
 
-/// The hardware type: where machines are and what runs their agents.
+/// The driver's configuration.
 #[derive(Debug, Clone)]
 pub struct Fake {
-    /// A machine without `driver_info.directory` is the directory here that is named after the node's id.
+    /// The parent directory of machines without `driver_info.directory`, which are named by node
+    /// id.
     pub machines_dir: PathBuf,
-    /// What starts an agent.
+    /// Starts and stops agents.
     pub runner: AgentRunner,
-    /// Where the agents look up their node.
+    /// The members' URLs, for the node lookup.
     pub api_urls: Vec<String>,
-    /// The authority that the agents believe, if they speak TLS.
+    /// The CA certificate that an agent trusts, if it uses TLS.
     pub ca_file: Option<PathBuf>,
-    /// Where the agents find their plug-ins, if not where they usually are.
+    /// Overrides the agent's plug-in directory.
     pub steps_dir: Option<PathBuf>,
 }
 
@@ -47,7 +49,7 @@ pub struct Machine {
     directory: PathBuf,
     disk_bytes: u64,
     mac_addresses: Vec<String>,
-    /// Who gives the orders, as the machine's record of them says it.
+    /// The caller's name in `orders.log`.
     caller: String,
     fake: Fake,
 }
@@ -56,7 +58,7 @@ impl Fake {
     /// The machine of a node. `driver_info` may hold `directory` and `disk_bytes`.
     ///
     /// # Errors
-    /// [`HardwareError::DriverInfo`] when a key holds something else than a path or a number of bytes.
+    /// [`HardwareError::DriverInfo`] if the path or the size is invalid.
     pub fn machine(
         &self,
         node_id: &str,
@@ -92,24 +94,24 @@ impl Fake {
     }
 }
 
-/// How often it is looked whether the order before has been carried out.
-const LOOK_AGAIN: Duration = Duration::from_millis(2);
+/// Poll interval for the machine's lock.
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Accepts a number, or a number as text: command lines give the latter.
+/// Accepts a number or a numeric string, which command lines produce.
 fn bytes(value: &Value) -> Option<u64> {
     let bytes = value.as_u64().or_else(|| value.as_str().and_then(|text| text.parse().ok()))?;
     (bytes > 0 && bytes.is_multiple_of(512)).then_some(bytes)
 }
 
 impl Machine {
-    /// The same machine, for orders of a conductor under the claim with `epoch`. The machine keeps a record of orders in
-    /// `orders.log`, each with who gave it: by that it can be told whether an old claim was obeyed.
+    /// Attributes requests to a conductor and its claim's epoch. `orders.log` records both for each
+    /// request, which shows whether a stale claim had any effect.
     #[must_use]
     pub fn on_behalf_of(self, conductor: &str, epoch: u64) -> Self {
         Self { caller: format!("epoch {epoch} conductor {conductor}"), ..self }
     }
 
-    /// Makes the machine on first sight: off, with an empty disk.
+    /// Creates the machine on first use: powered off, with an empty disk.
     fn is_switched_on(&self) -> Result<bool, HardwareError> {
         self.assemble()?;
         Ok(self.read("power")?.trim() == "on")
@@ -134,7 +136,7 @@ impl Machine {
         )
     }
 
-    /// An ISO of somebody's: it is not fetched, only that it would be booted is told.
+    /// Records the ISO to boot, without fetching it.
     fn choose_boot_iso(&self, iso: &str, config_drive: Option<&str>) -> Result<(), HardwareError> {
         self.assemble()?;
         self.record("orders.log", &format!("{}: boot ISO {iso}", self.caller))?;
@@ -142,7 +144,7 @@ impl Machine {
         self.write("boot_device", &format!("iso {iso}"))
     }
 
-    /// An order that changes nothing but what one of the machine's files says.
+    /// Handles a request that only updates one of the machine's files.
     fn keep(&self, name: &str, value: &str) -> Result<(), HardwareError> {
         self.assemble()?;
         self.record("orders.log", &format!("{}: {name} {value}", self.caller))?;
@@ -150,12 +152,12 @@ impl Machine {
     }
 
     async fn switch_on(&self) -> Result<(), HardwareError> {
-        let _order = self.one_at_a_time().await?;
+        let _order = self.lock_bmc().await?;
         if self.is_switched_on()? {
             return Ok(());
         }
         self.record("orders.log", &format!("{}: power on", self.caller))?;
-        // What ran before the power went is gone, and so is all it held in memory.
+        // A power cycle ends all processes and clears the memory.
         self.fake.runner.stop(&self.agent_boot()).await?;
         let boot = self.agent_boot();
         let memory = &boot.state_dir;
@@ -183,23 +185,23 @@ impl Machine {
         self.write("power", "on")
     }
 
-    /// Waits until no other order is carried out, as a BMC has it: who gave one may stand still in the middle, and must not
-    /// go on when the machine has long been told something else. What is returned is held until the order is done.
-    async fn one_at_a_time(&self) -> Result<fs::File, HardwareError> {
+    /// Serializes requests, as a BMC does: a caller that stalls in the middle of one must not
+    /// resume after later requests. Hold the returned lock until the request is done.
+    async fn lock_bmc(&self) -> Result<fs::File, HardwareError> {
         fs::create_dir_all(&self.directory).map_err(io("make", &self.directory))?;
         let path = self.directory.join("bmc.lock");
         let file = fs::File::create(&path).map_err(io("make", &path))?;
         loop {
             match file.try_lock() {
                 Ok(()) => return Ok(file),
-                Err(fs::TryLockError::WouldBlock) => tokio::time::sleep(LOOK_AGAIN).await,
+                Err(fs::TryLockError::WouldBlock) => tokio::time::sleep(LOCK_POLL_INTERVAL).await,
                 Err(fs::TryLockError::Error(error)) => return Err(io("lock", &path)(error)),
             }
         }
     }
 
-    /// Boots something that is no agent, once for each time it is switched on: a caller that died in the middle of that is followed by
-    /// another one, for which the machine is still off.
+    /// Boots a system other than the agent, once per power-on. If a caller dies midway, its
+    /// successor still sees the machine as off and retries.
     fn boot_from(
         &self,
         boot: impl FnOnce() -> Result<String, HardwareError>,
@@ -216,7 +218,7 @@ impl Machine {
     }
 
     async fn switch_off(&self) -> Result<(), HardwareError> {
-        let _order = self.one_at_a_time().await?;
+        let _order = self.lock_bmc().await?;
         self.assemble()?;
         if self.read("power")?.trim() == "off" {
             return Ok(());
@@ -226,7 +228,7 @@ impl Machine {
         self.write("power", "off")
     }
 
-    /// What runs on it shuts down at once, unless the machine's file `ignores_button` says that it does not listen.
+    /// Shuts down immediately, unless the machine has the file `ignores_button`.
     async fn press_button(&self) -> Result<(), HardwareError> {
         let button = self.directory.join("ignores_button");
         if !self.is_switched_on()? || !button.exists() {
@@ -248,7 +250,7 @@ impl Machine {
         self.record("console.log", "NMI")
     }
 
-    /// The file that is its disk.
+    /// The path of the disk image.
     #[must_use]
     pub fn disk(&self) -> PathBuf {
         self.directory.join("disk.img")
@@ -291,14 +293,14 @@ impl Machine {
         Ok(signature == [0x55, 0xaa])
     }
 
-    /// Adds a line to one of the machine's records.
+    /// Appends a line to one of the machine's logs.
     fn record(&self, name: &str, line: &str) -> Result<(), HardwareError> {
         let path = self.directory.join(name);
         fs::OpenOptions::new()
             .create(true)
             .append(true)
             .open(&path)
-            // In one write: who is killed in the middle of it leaves no half of a line.
+            // One write, so that a killed process leaves no partial line.
             .and_then(|mut file| file.write_all(format!("{line}\n").as_bytes()))
             .map_err(io("write", &path))
     }
@@ -308,7 +310,7 @@ impl Machine {
         fs::read_to_string(&path).map_err(io("read", &path))
     }
 
-    /// Replaces the file whole, so that another conductor never reads half a word.
+    /// Replaces the file atomically, so that another conductor never reads a partial value.
     fn write(&self, name: &str, value: &str) -> Result<(), HardwareError> {
         let path = self.directory.join(name);
         if fs::read(&path).is_ok_and(|held| held == value.as_bytes()) {
@@ -332,7 +334,7 @@ impl Bmc for Machine {
     fn set_boot_device<'a>(
         &'a self,
         device: BootDevice,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move {
             entitled().await;
@@ -346,7 +348,7 @@ impl Bmc for Machine {
         iso: &'a str,
         config_drive: Option<&'a str>,
         _lasting: bool,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move {
             entitled().await;
@@ -358,7 +360,7 @@ impl Bmc for Machine {
     fn set_virtual_media<'a>(
         &'a self,
         image: Option<&'a str>,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move {
             entitled().await;
@@ -370,7 +372,7 @@ impl Bmc for Machine {
     fn set_indicator<'a>(
         &'a self,
         indicator: Indicator,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move {
             entitled().await;
@@ -379,7 +381,10 @@ impl Bmc for Machine {
         .boxed()
     }
 
-    fn power_on<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {
+    fn power_on<'a>(
+        &'a self,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move {
             entitled().await;
             self.switch_on().await
@@ -387,7 +392,10 @@ impl Bmc for Machine {
         .boxed()
     }
 
-    fn power_off<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {
+    fn power_off<'a>(
+        &'a self,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move {
             entitled().await;
             self.switch_off().await
@@ -395,7 +403,10 @@ impl Bmc for Machine {
         .boxed()
     }
 
-    fn shut_down<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {
+    fn shut_down<'a>(
+        &'a self,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move {
             entitled().await;
             self.press_button().await
@@ -406,7 +417,7 @@ impl Bmc for Machine {
     fn reset<'a>(
         &'a self,
         _gracefully: bool,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move {
             self.power_off(entitled).await?;
@@ -417,7 +428,7 @@ impl Bmc for Machine {
 
     fn inject_nmi<'a>(
         &'a self,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move {
             entitled().await;
@@ -433,7 +444,7 @@ impl Bmc for Machine {
     fn set_boot_mode<'a>(
         &'a self,
         mode: BootMode,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move {
             entitled().await;
@@ -449,7 +460,7 @@ impl Bmc for Machine {
     fn change_firmware<'a>(
         &'a self,
         change: FirmwareChange<'a>,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move {
             entitled().await;
@@ -489,7 +500,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn power_and_boot_device_are_kept_and_repeats_are_harmless() {
+    async fn stores_power_and_boot_device_idempotently() {
         let home = tempfile::tempdir().unwrap();
         let machine = machine(home.path());
         assert!(!machine.is_on().await.unwrap());
@@ -508,7 +519,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_driver_info_names_key_and_value() {
+    fn invalid_driver_info_names_key_and_value() {
         let home = tempfile::tempdir().unwrap();
         let fake = machine(home.path()).fake;
         for (key, value) in [("disk_bytes", "ten"), ("disk_bytes", "513"), ("directory", "here")] {

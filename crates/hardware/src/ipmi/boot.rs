@@ -1,17 +1,18 @@
 //! The boot flags (IPMI 2.0, 28.12 and table 28-14): the boot device, and with it the boot mode.
 //!
-//! IPMI has no setting for the mode alone, and most BMCs clear the flags after a boot. So every request for a boot device has
-//! to state a mode: the one that the caller knows, else the one in the flags, else UEFI.
+//! IPMI has no setting for the mode alone, and most BMCs clear the flags after a boot. So every
+//! request for a boot device has to state a mode: the one that the caller knows, else the one in
+//! the flags, else UEFI.
 
 use super::Machine;
-use crate::{BootDevice, BootMode, Entitled, HardwareError, NetworkProtocol};
+use crate::{BootDevice, BootMode, FenceCheck, HardwareError, NetworkProtocol};
 
-/// Set System Boot Options, parameter 3, bit 3: keep the boot flags when no chassis control follows within 60 s. A machine
-/// may take longer to be powered off first.
+/// Set System Boot Options, parameter 3, bit 3: keep the boot flags when no chassis control follows
+/// within 60 s. A machine may take longer to be powered off first.
 const KEEP_BOOT_FLAGS: [&str; 5] = ["raw", "0x00", "0x08", "0x03", "0x08"];
 
-/// Set System Boot Options, parameter 5. Sent raw, because `chassis bootdev … options=` of many versions of `ipmitool` keeps
-/// only the last of several options.
+/// Set System Boot Options, parameter 5. Sent raw, because `chassis bootdev … options=` of many
+/// versions of `ipmitool` keeps only the last of several options.
 const SET_BOOT_FLAGS: [&str; 4] = ["raw", "0x00", "0x08", "0x05"];
 
 /// Get System Boot Options (28.13), parameter 5.
@@ -46,13 +47,13 @@ fn with_mode(flags: u8, mode: BootMode) -> u8 {
 }
 
 impl Machine {
-    /// The same machine, whose boot mode the caller knows. Requests for a boot device state this mode.
+    /// Sets the known boot mode, which requests for a boot device then state.
     #[must_use]
     pub fn with_boot_mode(self, boot_mode: Option<BootMode>) -> Self {
         Self { boot_mode, ..self }
     }
 
-    /// The mode in the boot flags. Flags that were cleared say nothing.
+    /// The mode in the boot flags; `None` if they were cleared.
     pub(super) async fn reported_mode(&self) -> Result<Option<BootMode>, HardwareError> {
         let flags = match self.read_flags().await {
             Err(error) if !error.is_retryable() => None,
@@ -68,11 +69,11 @@ impl Machine {
     pub(super) async fn change_mode(
         &self,
         mode: BootMode,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
         let (flags, device) = match self.read_flags().await? {
             Some((flags, device)) if flags & VALID != 0 => (flags, device & DEVICE_BITS),
-            // No override of the device, from now on.
+            // Persistent, and without a device override.
             Some(_) | None => (VALID | PERSISTENT, 0),
         };
         self.write_flags(with_mode(flags, mode), device, entitled).await
@@ -82,7 +83,7 @@ impl Machine {
         &self,
         device: BootDevice,
         is_installed: bool,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
         let (mut flags, mut selector) = boot_flags(device)?;
         if is_installed && self.forced_persistence == Some(false) {
@@ -115,7 +116,7 @@ impl Machine {
         &self,
         flags: u8,
         device: u8,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
         entitled().await;
         if let Err(error) = self.tool.run(&KEEP_BOOT_FLAGS).await {

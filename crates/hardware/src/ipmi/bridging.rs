@@ -1,4 +1,5 @@
-//! Bridging: the options by which `ipmitool` reaches a controller behind the BMC, such as one node of a chassis.
+//! Bridging: the options by which `ipmitool` reaches a controller behind the BMC, such as one node
+//! of a chassis.
 
 use serde_json::{Map, Value};
 

@@ -1,5 +1,5 @@
-//! The serial console, by Serial-over-LAN (IPMI 2.0, 15): a BMC gives it to one session at a time. `ipmitool` tells the BMC when
-//! it is over, unless it is killed; so it is asked to end, by the end of its input.
+//! The serial console over Serial-over-LAN (IPMI 2.0, 15), which a BMC grants to one session at a
+//! time. A killed `ipmitool` does not release the session, so it is stopped by closing its input.
 
 use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
@@ -17,34 +17,35 @@ use crate::{HardwareError, SerialConsole};
 
 const ACTIVATE: [&str; 2] = ["sol", "activate"];
 
-/// What `ipmitool` says when the BMC has opened the console.
+/// `ipmitool` prints this when the console is open.
 const OPENED: &[u8] = b"[SOL Session operational";
 
-/// What it says, and need not be told, of an input that is no terminal.
+/// The prefix of a harmless warning that the input is not a terminal.
 const NO_TERMINAL: &str = "tcgetattr: ";
 
-/// By this, at the beginning of a line, `ipmitool` is told something itself. Twice, it is for the machine.
+/// `ipmitool`'s escape character at the start of a line. Doubling it sends it to the machine.
 const ESCAPE: u8 = b'~';
 
-/// Most that is read of `ipmitool`'s complaints.
-const COMPLAINTS_BYTES_MAX: u64 = 64 * 1024;
+/// Maximum number of bytes read from `ipmitool`'s standard error.
+const STDERR_BYTES_MAX: u64 = 64 * 1024;
 
 impl Tool {
-    /// Ends the console of whoever has it open, if anybody has.
+    /// Closes any open console session.
     pub(super) async fn free_console(&self) -> Result<(), HardwareError> {
         match self.run(&["sol", "deactivate"]).await {
-            // A BMC that refuses for good has none open, or says why when it is to open one.
+            // A permanent error means that no session is open, or will recur when one is opened.
             Err(error) if error.is_retryable() => Err(error),
             Ok(_) | Err(_) => Ok(()),
         }
     }
 
     pub(super) async fn open_console(&self) -> Result<SerialConsole, HardwareError> {
-        // Else what it says first would wait for what the machine prints.
+        // Without line buffering, the first message would be held until the machine prints
+        // something.
         let mut by_lines = Command::new("stdbuf");
         by_lines.arg("-oL").arg(&self.program);
         let child = self
-            .told(by_lines, &ACTIVATE)
+            .with_arguments(by_lines, &ACTIVATE)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -68,7 +69,7 @@ impl Tool {
         }
     }
 
-    /// Stands between a running `ipmitool` and whoever holds the other end of `line`, until it has ended.
+    /// Relays between `ipmitool` and `line` until the process exits.
     async fn carry(
         self,
         mut child: Child,
@@ -84,7 +85,7 @@ impl Tool {
             });
             tokio::select! {
                 ended = &mut run => Ok(ended),
-                () = type_in(typed, stdin) => timeout(COMMAND_LIMIT, &mut run).await,
+                () = forward_input(typed, stdin) => timeout(COMMAND_LIMIT, &mut run).await,
             }
         };
         match ended {
@@ -93,7 +94,7 @@ impl Tool {
                 Err(HardwareError::Program { program: self.program.clone(), source })
             }
             Err(_) => {
-                // Killed, it tells the BMC nothing.
+                // A killed process does not release the session.
                 child.kill().await.ok();
                 self.free_console().await.ok();
                 let answer =
@@ -112,21 +113,21 @@ impl Tool {
     }
 }
 
-/// Passes on what is typed, until no more comes.
-async fn type_in(mut typed: ReadHalf<DuplexStream>, stdin: Option<ChildStdin>) {
+/// Forwards input until it ends.
+async fn forward_input(mut typed: ReadHalf<DuplexStream>, stdin: Option<ChildStdin>) {
     let Some(mut stdin) = stdin else { return };
     let mut is_new_line = true;
     let mut bytes = [0; 1024];
     while let Ok(count @ 1..) = typed.read(&mut bytes).await {
         let input = escaped(&bytes[..count], &mut is_new_line);
-        // A machine that takes nothing for so long must not keep its console from ending.
+        // A machine that stops reading must not keep the console from closing.
         if !matches!(timeout(COMMAND_LIMIT, stdin.write_all(&input)).await, Ok(Ok(()))) {
             return;
         }
     }
 }
 
-/// The same bytes as `ipmitool` passes them on to the machine.
+/// Escapes input, so that `ipmitool` passes it to the machine unchanged.
 fn escaped(typed: &[u8], is_new_line: &mut bool) -> Vec<u8> {
     let mut escaped = Vec::with_capacity(typed.len() + 1);
     for byte in typed {
@@ -139,7 +140,7 @@ fn escaped(typed: &[u8], is_new_line: &mut bool) -> Vec<u8> {
     escaped
 }
 
-/// Passes on what the machine prints. When nobody reads it any more it goes nowhere: `ipmitool` must not be kept from ending.
+/// Forwards output. Discards it once the client has gone, so that `ipmitool` can exit.
 async fn print(
     stdout: Option<ChildStdout>,
     mut printed: WriteHalf<DuplexStream>,
@@ -154,7 +155,7 @@ async fn print(
             return;
         }
     }
-    // Who waited for it may have gone.
+    // The receiver may have been dropped.
     opened.send(()).ok();
     if copy_buf(&mut stdout, &mut printed).await.is_err() {
         copy_buf(&mut stdout, &mut sink()).await.ok();
@@ -164,8 +165,8 @@ async fn print(
 async fn complaints(stderr: Option<ChildStderr>) -> String {
     let mut said = Vec::new();
     if let Some(stderr) = stderr {
-        // What came until then is told.
-        stderr.take(COMPLAINTS_BYTES_MAX).read_to_end(&mut said).await.ok();
+        // After a read error, report the partial output.
+        stderr.take(STDERR_BYTES_MAX).read_to_end(&mut said).await.ok();
     }
     String::from_utf8_lossy(&said).into_owned()
 }
@@ -174,7 +175,7 @@ async fn complaints(stderr: Option<ChildStderr>) -> String {
 mod tests {
     use super::*;
 
-    /// As `ipmitool` 1.8.19 reads its input, but for what it is told itself: that ends the test.
+    /// Parses input as `ipmitool` 1.8.19 does, and panics on an escape command.
     fn heard(input: &[u8]) -> Vec<u8> {
         let (mut heard, mut was_line_end, mut is_escaped) = (Vec::new(), true, false);
         for byte in input {
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_that_is_typed_is_an_order_to_ipmitool() {
+    fn escapes_ipmitool_commands_in_input() {
         for typed in ["~", "~.", "~~.", "ls ~/a\r~.\r~?\n~~~", "\r\n~B", ""] {
             for cut in 0..=typed.len() {
                 let mut is_new_line = true;

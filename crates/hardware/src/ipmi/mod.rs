@@ -1,5 +1,5 @@
-//! Hardware type `ipmi`: machines driven over IPMI 2.0 (RMCP+) by the program `ipmitool`, as Ironic does it. The deploy
-//! ramdisk comes from the network: IPMI has no virtual media.
+//! Hardware type `ipmi`: machines driven over IPMI 2.0 (RMCP+) by the program `ipmitool`, as Ironic
+//! does it. The deploy ramdisk comes from the network: IPMI has no virtual media.
 
 mod boot;
 mod bridging;
@@ -21,7 +21,7 @@ use crate::health::printable;
 use crate::poll::{POWER_LIMIT, paced};
 use crate::profile::Profile;
 use crate::{
-    Bmc, BootDevice, BootMode, Entitled, Firmware, FirmwareChange, HardwareError, HealthReport,
+    Bmc, BootDevice, BootMode, FenceCheck, Firmware, FirmwareChange, HardwareError, HealthReport,
     Indicator, SerialConsole, Summary, SystemInfo,
 };
 use tool::Tool;
@@ -29,28 +29,29 @@ use tool::Tool;
 /// Port of RMCP+.
 const PORT_DEFAULT: u64 = 623;
 
-/// HMAC-SHA256 and AES-CBC-128, which every BMC of the last ten years has. Without a suite `ipmitool` asks for the
-/// BMC's list first, and waits long where there is none.
+/// HMAC-SHA256 and AES-CBC-128, which every BMC of the last ten years has. Without a suite
+/// `ipmitool` asks for the BMC's list first, and waits long where there is none.
 const CIPHER_SUITE_DEFAULT: u64 = 17;
 
 /// Highest number of a cipher suite (IPMI 2.0, table 22-20).
 const CIPHER_SUITE_MAX: u64 = 17;
 
-/// Pauses between reads of the power state. Each read opens a session, and old BMCs fail if those come quickly.
+/// Pauses between reads of the power state. Each read opens a session, and old BMCs fail if those
+/// come quickly.
 const POLL_PAUSES: RangeInclusive<Duration> = Duration::from_secs(2)..=Duration::from_secs(5);
 
-/// What `ipmitool -L` takes.
+/// The values of `ipmitool -L`.
 const PRIV_LEVELS: [&str; 4] = ["ADMINISTRATOR", "OPERATOR", "USER", "CALLBACK"];
 
 /// The hardware type.
 #[derive(Debug, Clone)]
 pub struct Ipmi {
-    /// `ipmitool`, or where it is.
+    /// The name or path of `ipmitool`.
     pub program: PathBuf,
 }
 
 impl Default for Ipmi {
-    /// The one that `PATH` leads to.
+    /// Finds `ipmitool` in `PATH`.
     fn default() -> Self {
         Self { program: PathBuf::from("ipmitool") }
     }
@@ -68,8 +69,9 @@ pub struct Machine {
 }
 
 impl Ipmi {
-    /// The machine that a node's `driver_info` names, by Ironic's keys: `ipmi_address`, `ipmi_port`, `ipmi_username`,
-    /// `ipmi_password`, `ipmi_cipher_suite`, `ipmi_priv_level`, and `ipmi_bridging` with its addresses and channels.
+    /// The machine that a node's `driver_info` names, by Ironic's keys: `ipmi_address`,
+    /// `ipmi_port`, `ipmi_username`, `ipmi_password`, `ipmi_cipher_suite`, `ipmi_priv_level`, and
+    /// `ipmi_bridging` with its addresses and channels.
     ///
     /// # Errors
     /// [`HardwareError::DriverInfo`] and [`HardwareError::DriverInfoMissing`].
@@ -114,7 +116,8 @@ impl Ipmi {
     }
 }
 
-/// The key is passed in the environment, which cannot hold a zero byte. Those at the end are only padding.
+/// The key is passed in the environment, which cannot hold a zero byte. Those at the end are only
+/// padding.
 fn kg_key(digits: &str) -> Result<Vec<u8>, HardwareError> {
     let refuse = |reason| wrong("ipmi_hex_kg_key", &digits.into(), reason);
     let mut key = hex::decode(digits.trim_start_matches("0x"))
@@ -135,12 +138,12 @@ fn field<'a>(output: &'a str, name: &str) -> Option<&'a str> {
 }
 
 impl Machine {
-    /// Gives a `chassis power` order, which is there to have the machine on, or off.
+    /// Sends `chassis power WORD`, and waits until the power state equals `on`.
     async fn switch(
         &self,
         word: &str,
         on: bool,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
         if self.power().await? == on {
             return Ok(());
@@ -160,7 +163,7 @@ impl Machine {
     }
 
     /// Chassis Control, "pulse diagnostic interrupt" (IPMI 2.0, 28.3).
-    async fn pulse(&self, entitled: Entitled<'_>) -> Result<(), HardwareError> {
+    async fn pulse(&self, entitled: FenceCheck<'_>) -> Result<(), HardwareError> {
         let order = ["chassis", "power", "diag"];
         if !self.power().await? {
             let answer = "the machine is off; it gets an NMI only while it is on".to_owned();
@@ -170,11 +173,11 @@ impl Machine {
         self.tool.run(&order).await.map(drop)
     }
 
-    /// Chassis Identify (IPMI 2.0, 28.5): without an end, or for no time at all.
+    /// Chassis Identify (IPMI 2.0, 28.5), with an indefinite or a zero interval.
     async fn identify(
         &self,
         indicator: Indicator,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
         let interval = if indicator == Indicator::Off { "0" } else { "force" };
         entitled().await;
@@ -191,7 +194,7 @@ impl Machine {
         }
     }
 
-    /// Of firmware, IPMI knows the BMC's own version (IPMI 2.0, 20.1).
+    /// IPMI reports only the BMC's own firmware version (IPMI 2.0, 20.1).
     async fn read_firmware(&self) -> Result<Firmware, HardwareError> {
         let said = self.tool.run(&["mc", "info"]).await?;
         let version = field(&said, "Firmware Revision");
@@ -255,12 +258,12 @@ impl Bmc for Machine {
     fn set_boot_device<'a>(
         &'a self,
         device: BootDevice,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.boot_from(device, false, entitled).boxed()
     }
 
-    fn boot_installed_system<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+    fn boot_installed_system<'a>(&'a self, entitled: FenceCheck<'a>) -> Outcome<'a, ()> {
         self.boot_from(BootDevice::Disk, true, entitled).boxed()
     }
 
@@ -270,7 +273,7 @@ impl Bmc for Machine {
 
     fn health(&self) -> Outcome<'_, HealthReport> {
         async {
-            // Finds the cipher suite, and a wrong password.
+            // Negotiates the cipher suite, and detects a wrong password.
             self.power().await?;
             health::read(&self.tool).await
         }
@@ -282,7 +285,7 @@ impl Bmc for Machine {
         _iso: &'a str,
         _config_drive: Option<&'a str>,
         _lasting: bool,
-        _entitled: Entitled<'a>,
+        _entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         let operation = "boot from an ISO: IPMI has no virtual media";
         std::future::ready(Err(HardwareError::NotSupported { driver: "ipmi", operation })).boxed()
@@ -291,7 +294,7 @@ impl Bmc for Machine {
     fn set_virtual_media<'a>(
         &'a self,
         image: Option<&'a str>,
-        _entitled: Entitled<'a>,
+        _entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         let operation = "attach an image: IPMI has no virtual media";
         let refused = HardwareError::NotSupported { driver: "ipmi", operation };
@@ -301,16 +304,22 @@ impl Bmc for Machine {
     fn set_indicator<'a>(
         &'a self,
         indicator: Indicator,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.identify(indicator, entitled).boxed()
     }
 
-    fn power_on<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {
+    fn power_on<'a>(
+        &'a self,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.switch("on", true, entitled).boxed()
     }
 
-    fn power_off<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {
+    fn power_off<'a>(
+        &'a self,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.switch("off", false, entitled).boxed()
     }
 
@@ -318,7 +327,7 @@ impl Bmc for Machine {
         self.tool.scope = scope;
     }
 
-    fn force_off<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+    fn force_off<'a>(&'a self, entitled: FenceCheck<'a>) -> Outcome<'a, ()> {
         async move {
             if self.power().await? {
                 return self.switch("off", false, entitled).await;
@@ -334,14 +343,17 @@ impl Bmc for Machine {
         .boxed()
     }
 
-    fn shut_down<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {
+    fn shut_down<'a>(
+        &'a self,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.switch("soft", false, entitled).boxed()
     }
 
     fn reset<'a>(
         &'a self,
         gracefully: bool,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move {
             if gracefully {
@@ -358,7 +370,7 @@ impl Bmc for Machine {
 
     fn inject_nmi<'a>(
         &'a self,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.pulse(entitled).boxed()
     }
@@ -370,7 +382,7 @@ impl Bmc for Machine {
     fn set_boot_mode<'a>(
         &'a self,
         mode: BootMode,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.change_mode(mode, entitled).boxed()
     }
@@ -382,7 +394,7 @@ impl Bmc for Machine {
     fn change_firmware<'a>(
         &'a self,
         _change: FirmwareChange<'a>,
-        _entitled: Entitled<'a>,
+        _entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         let operation = "change firmware or its settings: IPMI has no command for it";
         std::future::ready(Err(HardwareError::NotSupported { driver: "ipmi", operation })).boxed()

@@ -22,21 +22,21 @@ const CIPHER_ADVICE: &str = "; another driver_info.ipmi_cipher_suite may work";
 
 const PASSWORD_ADVICE: &str = "; IPMI 2.0 allows 20 bytes, and 1.5 allows 16; set a shorter password in the BMC and in driver_info";
 
-/// Seconds until `ipmitool` sends a request again, and how often it does.
+/// `ipmitool`'s retransmission interval in seconds, and its number of attempts.
 const RESEND: (&str, &str) = ("2", "4");
 
-/// The same for an NMI, which must not come twice: only its answer may have been lost.
+/// An NMI is not retransmitted, because only its response may have been lost.
 const SENT_ONCE: (&str, &str) = ("10", "1");
 
-/// How long one command may take. `ipmitool` opens and closes a session around it, each by several requests.
+/// How long one command may take. `ipmitool` opens and closes a session around it, each by several
+/// requests.
 pub(super) const COMMAND_LIMIT: Duration = Duration::from_secs(30);
 
-/// Most of `ipmitool`'s complaints that is passed on, in characters.
-const COMPLAINT_CHARS_MAX: usize = 400;
+/// Maximum length of `ipmitool`'s error output in a message.
+const STDERR_CHARS_MAX: usize = 400;
 
-/// What `ipmitool` says when the same command will fail again, and what the operator may do about it. Everything else may
-/// be transient.
-const FINAL: &[(&str, Cause)] = &[
+/// `ipmitool`'s messages for permanent errors, and their causes. Any other error may be transient.
+const PERMANENT_ERRORS: &[(&str, Cause)] = &[
     ("authentication algorithm", Cause::CipherSuite),
     ("authentication payload", Cause::CipherSuite),
     ("no matching cipher suite", Cause::CipherSuite),
@@ -76,7 +76,10 @@ enum Cause {
 impl Cause {
     fn of(complaint: &str) -> Option<Self> {
         let complaint = complaint.to_ascii_lowercase();
-        FINAL.iter().find(|(words, _)| complaint.contains(words)).map(|(_, cause)| *cause)
+        PERMANENT_ERRORS
+            .iter()
+            .find(|(words, _)| complaint.contains(words))
+            .map(|(_, cause)| *cause)
     }
 
     fn advice(self) -> String {
@@ -117,10 +120,11 @@ impl std::fmt::Debug for Tool {
 }
 
 impl Tool {
-    /// Runs one command and returns what it printed. Dropped, it kills the process.
+    /// Runs one command and returns its output. Dropping the future kills the process.
     ///
     /// # Errors
-    /// [`HardwareError::Bmc`] with what `ipmitool` says, [`HardwareError::Program`] when there is none.
+    /// [`HardwareError::Bmc`] with `ipmitool`'s message, or [`HardwareError::Program`] if it cannot
+    /// be started.
     pub(super) async fn run(&self, command: &[&str]) -> Result<String, HardwareError> {
         match self.run_once(command).await {
             Err(HardwareError::Bmc { answer, .. })
@@ -155,12 +159,13 @@ impl Tool {
         let failed_to_run =
             |source| HardwareError::Program { program: self.program.clone(), source };
         let mut program = Command::new(&self.program);
-        // Only the verbose output tells a wrong password from a BMC that is unreachable. It changes the format of lists.
+        // Only the verbose output tells a wrong password from a BMC that is unreachable. It changes
+        // the format of lists.
         if !command.contains(&"elist") {
             program.arg("-v");
         }
         let child = self
-            .told(program, command)
+            .with_arguments(program, command)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -182,8 +187,8 @@ impl Tool {
         }
     }
 
-    /// The program, told which BMC it is for, and what to do there.
-    pub(super) fn told(&self, mut program: Command, command: &[&str]) -> Command {
+    /// Adds the connection options and `command` to `program`.
+    pub(super) fn with_arguments(&self, mut program: Command, command: &[&str]) -> Command {
         let (seconds, times) =
             if command == ["chassis", "power", "diag"] { SENT_ONCE } else { RESEND };
         let cipher_suite = if self.uses_fallback.load(Relaxed) {
@@ -206,7 +211,7 @@ impl Tool {
             .args(["-U", &self.username, "-L", &self.priv_level])
             .args(["-C", &cipher_suite.to_string(), "-N", seconds, "-R", times])
             .args(&self.bridging)
-            // The password by the environment: command lines are for everybody to read.
+            // Pass the password in the environment, because any user can read a command line.
             .arg("-E")
             .args(command)
             .env("IPMI_PASSWORD", &self.password)
@@ -215,7 +220,7 @@ impl Tool {
         program
     }
 
-    /// The error for a command that ended with `status`, and `said` why.
+    /// The error for a command that exited with `status` and the error output `said`.
     pub(super) fn refused(
         &self,
         command: &[&str],
@@ -224,7 +229,7 @@ impl Tool {
     ) -> HardwareError {
         let said =
             without_probes(said).flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
-        let said = said.chars().filter(|char| !char.is_control()).take(COMPLAINT_CHARS_MAX);
+        let said = said.chars().filter(|char| !char.is_control()).take(STDERR_CHARS_MAX);
         let said: String = said.collect();
         match Cause::of(&said) {
             Some(cause) => self.failed(command, format!("{said}{}", cause.advice()), false),
@@ -233,7 +238,7 @@ impl Tool {
         }
     }
 
-    /// The error for a command that came to nothing.
+    /// The error for a failed command.
     pub(super) fn failed(
         &self,
         command: &[&str],

@@ -1,4 +1,4 @@
-//! How a BMC is reached, by what `driver_info` says.
+//! Parses a BMC's address and credentials from `driver_info`.
 
 use reqwest::Url;
 use serde_json::{Map, Value};
@@ -9,7 +9,7 @@ use crate::driver_info::{required, text, wrong};
 
 const ROOT: &str = "/redfish/v1";
 
-/// What `driver_info` says of a BMC.
+/// A BMC's connection settings.
 pub(super) struct Access {
     /// Scheme, host and port.
     pub(super) origin: Url,
@@ -20,22 +20,22 @@ pub(super) struct Access {
     pub(super) trust: Trust,
 }
 
-/// Who we are to the BMC.
+/// The credentials for a BMC.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Login {
     pub(super) username: String,
     pub(super) password: String,
-    pub(super) way: Way,
+    pub(super) way: AuthType,
 }
 
 /// `redfish_auth_type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Way {
-    /// Name and password with every request.
+pub(super) enum AuthType {
+    /// HTTP basic authentication.
     Basic,
-    /// A session (DSP0266 13.3), or nothing.
+    /// A session (DSP0266 13.3), without a fallback.
     Session,
-    /// A session; name and password with every request where there are none.
+    /// A session, or basic authentication if sessions are unavailable.
     Auto,
 }
 
@@ -48,9 +48,9 @@ impl Access {
             return Err(wrong("redfish_system_id", &path.into(), reason));
         }
         let way = match text(info, "redfish_auth_type")? {
-            None | Some("auto") => Way::Auto,
-            Some("basic") => Way::Basic,
-            Some("session") => Way::Session,
+            None | Some("auto") => AuthType::Auto,
+            Some("basic") => AuthType::Basic,
+            Some("session") => AuthType::Session,
             Some(other) => {
                 let reason = "is not one of basic, session and auto";
                 return Err(wrong("redfish_auth_type", &other.into(), reason));
@@ -111,14 +111,14 @@ mod tests {
     }
 
     #[test]
-    fn an_address_needs_no_scheme_and_no_system() {
+    fn accepts_address_without_scheme_or_system() {
         let access = read(&json!({"redfish_address": "[fd00::1]:8443"})).unwrap();
         assert_eq!(access.origin.as_str(), "https://[fd00::1]:8443/");
         assert!(access.login.is_none() && access.system_path.is_none());
     }
 
     #[test]
-    fn what_is_wrong_is_named_and_no_secret_is_shown() {
+    fn errors_name_key_and_mask_secrets() {
         for (info, expected) in [
             (json!({}), "driver_info.redfish_address is missing"),
             (

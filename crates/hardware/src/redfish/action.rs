@@ -29,12 +29,12 @@ impl Action {
         })
     }
 
-    /// The same for an action that is needed.
+    /// Like [`Self::of`], but a missing action is an error.
     pub(super) fn required(resource: &Resource, name: &str) -> Result<Self, HardwareError> {
         resource.required(&format!("/Actions/#{name}/target"), Self::of(resource, name), false)
     }
 
-    /// The same action, with its `ActionInfo` if it has one.
+    /// Loads the action's `ActionInfo`, if it has one.
     pub(super) async fn with_info(mut self, service: &Service) -> Result<Self, HardwareError> {
         if let Some(path) = self.entry["@Redfish.ActionInfo"].as_str() {
             let info = match service.remembered(path) {
@@ -59,13 +59,13 @@ impl Action {
         values.into_iter().flatten().filter_map(Value::as_str).collect()
     }
 
-    /// Whether nothing says that the parameter cannot have this value.
+    /// True unless the BMC lists the allowed values without this one.
     pub(super) fn allows(&self, name: &str, value: &str) -> bool {
         let allowed = self.allowed(name);
         allowed.is_empty() || allowed.contains(&value)
     }
 
-    /// Whether nothing says that the action lacks the parameter.
+    /// True unless the BMC lists the parameters without this one.
     pub(super) fn accepts(&self, name: &str) -> bool {
         self.parameters.is_none() || self.parameter(name).is_some()
     }

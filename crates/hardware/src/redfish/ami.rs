@@ -5,7 +5,7 @@ use serde_json::json;
 use super::action::Action;
 use super::resource::Resource;
 use super::service::Service;
-use crate::{Entitled, HardwareError};
+use crate::{FenceCheck, HardwareError};
 
 /// The manager's action that enables remote media. Until then it lists no virtual drive.
 pub(super) fn remote_media_switch(manager: &Resource) -> Option<Action> {
@@ -16,7 +16,7 @@ pub(super) fn remote_media_switch(manager: &Resource) -> Option<Action> {
 pub(super) async fn enable_remote_media(
     service: &Service,
     switch: &Action,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     service
         .post(&switch.target, &json!({"RMediaState": "Enable"}), entitled)

@@ -1,4 +1,4 @@
-//! Requests and answers as errors tell of them.
+//! Requests and responses, and the errors that are built from them.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use crate::HardwareError;
 use crate::driver_info::MASK;
 use crate::error::LOGIN_ADVICE;
 
-/// Most of an answer that an error repeats, in characters. Errors are kept with the node.
+/// Maximum length of a response in an error, because errors are stored with the node.
 const QUOTED_CHARS_MAX: usize = 600;
 
-/// Answers of a client's fault (4xx) that another attempt may be spared: the BMC is busy with something else, or what was
-/// read before has changed.
-const PASSING: [StatusCode; 6] = [
+/// The 4xx statuses that are transient: the BMC is busy, or the resource has changed since it was
+/// read.
+const TRANSIENT_STATUSES: [StatusCode; 6] = [
     StatusCode::REQUEST_TIMEOUT,
     StatusCode::CONFLICT,
     StatusCode::PRECONDITION_FAILED,
@@ -25,8 +25,8 @@ const PASSING: [StatusCode; 6] = [
     StatusCode::TOO_MANY_REQUESTS,
 ];
 
-/// Messages with which BMCs answer 400 to a request that they will accept later. Sources: sushy, `connector.py`; Ironic,
-/// `redfish/management.py`.
+/// Messages with which BMCs answer 400 to a request that they will accept later. Sources: sushy,
+/// `connector.py`; Ironic, `redfish/management.py`.
 const TRANSIENT_MESSAGES: [&str; 6] = [
     // All sessions are in use.
     "SessionLimitExceeded",
@@ -42,14 +42,14 @@ const TRANSIENT_MESSAGES: [&str; 6] = [
 /// iDRAC refuses changes while earlier ones wait in its job queue.
 pub(super) const PENDING_JOB_MESSAGES: [&str; 2] = ["SYS011", "LC068"];
 
-/// Which BMC was asked what.
+/// Identifies a request in errors.
 #[derive(Clone)]
 pub(super) struct Request {
     /// The BMC's address.
     pub(super) address: String,
     /// Method and path.
     pub(super) line: String,
-    /// What must not show in an error, even if the BMC repeats it.
+    /// Values to mask in errors, because the BMC may echo them.
     pub(super) secrets: Arc<[String]>,
 }
 
@@ -71,19 +71,19 @@ impl Request {
     }
 }
 
-/// What a BMC said, bounded, and without what would steer the terminal that shows it.
+/// Truncates a BMC's text, and removes control characters.
 fn quoted(text: &str) -> String {
     text.chars().filter(|char| !char.is_control()).take(QUOTED_CHARS_MAX).collect()
 }
 
-/// What a BMC answered.
+/// A BMC's response.
 pub(super) struct Answer {
     pub(super) request: Request,
     pub(super) status: StatusCode,
     pub(super) etag: Option<String>,
     /// `X-Auth-Token`.
     pub(super) token: Option<String>,
-    /// `Location`: of what was made, or is being done.
+    /// `Location`: the created resource or the running task.
     pub(super) location: Option<String>,
     /// The `Allow` header.
     pub(super) allow: Option<String>,
@@ -91,10 +91,10 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    /// The answer if it is a success.
+    /// Returns the response if its status is a success.
     ///
     /// # Errors
-    /// [`HardwareError::Bmc`] with the status and the BMC's own words.
+    /// [`HardwareError::Bmc`] with the status and the BMC's message.
     pub(super) fn accepted(self) -> Result<Self, HardwareError> {
         if self.status.is_success() { Ok(self) } else { Err(self.refusal()) }
     }
@@ -123,7 +123,8 @@ impl Answer {
         texts.iter().any(|text| body.contains(text))
     }
 
-    /// Whether the BMC refused the request's form, so that another form may succeed and the same one will not.
+    /// Whether the BMC refused the request's form, so that another form may succeed and the same
+    /// one will not.
     pub(super) fn is_bad_request(&self) -> bool {
         self.status == StatusCode::BAD_REQUEST && !self.mentions(&TRANSIENT_MESSAGES)
     }
@@ -134,7 +135,7 @@ impl Answer {
             StatusCode::NOT_IMPLEMENTED | StatusCode::HTTP_VERSION_NOT_SUPPORTED => false,
             _ => {
                 status.is_server_error()
-                    || PASSING.contains(&status)
+                    || TRANSIENT_STATUSES.contains(&status)
                     || self.mentions(&TRANSIENT_MESSAGES)
             }
         };
@@ -173,7 +174,7 @@ impl Answer {
         }
     }
 
-    /// The BMC's words: the extended messages (DSP0266 8.6) if there are any, else what else it sent.
+    /// The extended messages (DSP0266 8.6) if there are any, and otherwise the rest of the body.
     pub(super) fn words(&self) -> String {
         let json = self.json();
         let error = &json["error"];
@@ -191,7 +192,7 @@ impl Answer {
         self.request.masked(&words).split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
-    /// The same with the messages' arguments, which name parameters where the words do not.
+    /// The messages with their arguments, which may name parameters that the text does not.
     pub(super) fn words_and_arguments(&self) -> String {
         let json = self.json();
         format!("{} {}", self.words(), json["error"]["@Message.ExtendedInfo"])

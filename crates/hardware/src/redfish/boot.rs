@@ -1,21 +1,20 @@
-//! What the machine boots next (DSP0268, `Boot` of `ComputerSystem`).
+//! The boot source override (DSP0268, `Boot` of `ComputerSystem`).
 
 use serde_json::{Value, json};
 
 use super::resource::Resource;
 use super::service::Service;
 use crate::profile::Profile;
-use crate::{BootDevice, BootMode, Entitled, HardwareError, NetworkProtocol};
+use crate::{BootDevice, BootMode, FenceCheck, HardwareError, NetworkProtocol};
 
-/// What is booted, and for how long.
+/// A boot device and its persistence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Source {
     medium: Medium,
-    /// From now on, and not only once.
+    /// Persistent rather than one-time.
     pub(super) lasting: bool,
 }
 
-/// What is booted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Medium {
     Cd,
@@ -43,13 +42,13 @@ impl Source {
         Self { medium: Medium::Cd, lasting }
     }
 
-    /// For how long the override holds, the best first. BMCs that know no `Continuous` any more boot it once, and by their
-    /// boot order then.
+    /// The override durations, in order of preference. A BMC without `Continuous` boots the device
+    /// once, and then follows its boot order.
     const fn durations(self) -> &'static [&'static str] {
         if self.lasting { &["Continuous", "Once"] } else { &["Once"] }
     }
 
-    /// Redfish's words for it, the best first.
+    /// The values of `BootSourceOverrideTarget`, in order of preference.
     const fn targets(self, profile: &Profile) -> &'static [&'static str] {
         match self.medium {
             Medium::Cd => profile.cd_sources,
@@ -73,7 +72,8 @@ const fn mode_name(mode: BootMode) -> &'static [&'static str] {
     }
 }
 
-/// The resource that takes changes for the next boot, on BMCs that have one beside the system (DSP0266 9.10).
+/// The resource that takes changes for the next boot, on BMCs that have one beside the system
+/// (DSP0266 9.10).
 async fn settings(service: &Service, system: &Resource) -> Result<Option<Resource>, HardwareError> {
     let settings = match system.link("/@Redfish.Settings/SettingsObject")? {
         Some(path) => service.find(path).await?,
@@ -100,13 +100,14 @@ pub(super) async fn mode(
     Ok(next_mode(system, settings(service, system).await?.as_ref()))
 }
 
-/// Sets the boot mode. A BMC without the property has a machine with one mode, which is taken to be UEFI.
+/// Sets the boot mode. A BMC without the property has a machine with one mode, which is taken to be
+/// UEFI.
 pub(super) async fn set_mode(
     service: &Service,
     system: &Resource,
     profile: &Profile,
     mode: BootMode,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let settings = settings(service, system).await?;
     let has_property = system.body.pointer(MODE).is_some();
@@ -131,7 +132,8 @@ pub(super) async fn set_mode(
     patch_first(service, place, &forms(profile, minimal, full), entitled).await
 }
 
-/// Some BMCs refuse unchanged values, and others require them. The profile says which form to try first.
+/// Some BMCs refuse unchanged values, and others require them. The profile says which form to try
+/// first.
 fn forms(profile: &Profile, minimal: Value, full: Value) -> Vec<Value> {
     let mut forms =
         if profile.needs_full_boot_request { vec![full, minimal] } else { vec![minimal, full] };
@@ -144,7 +146,7 @@ async fn patch_first(
     service: &Service,
     place: &Resource,
     forms: &[Value],
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let mut refused = None;
     for boot in forms {
@@ -171,14 +173,14 @@ pub(super) fn choose(
     ))
 }
 
-/// Sets the boot source override, and leaves the boot mode as it is. It is not read back: some BMCs show it from the next
-/// boot on only.
+/// Sets the boot source override, and leaves the boot mode as it is. It is not read back: some BMCs
+/// show it from the next boot on only.
 pub(super) async fn set_override(
     service: &Service,
     system: &Resource,
     profile: &Profile,
     source: Source,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     if follows_boot_order(system, profile, source) {
         return clear_override(service, system, entitled).await;
@@ -200,7 +202,8 @@ pub(super) async fn set_override(
             full["BootSourceOverrideMode"] = mode_name(mode)[0].into();
         }
         all.extend(forms(profile, minimal, full.clone()));
-        // A BMC that has the property without a value, and requires one, has a machine that knows only UEFI.
+        // A BMC that has the property without a value, and requires one, has a machine that knows
+        // only UEFI.
         if mode.is_none() && place.body.pointer(MODE).is_some() && profile.needs_full_boot_request {
             full["BootSourceOverrideMode"] = "UEFI".into();
             all.push(full);
@@ -229,7 +232,7 @@ pub(super) async fn set_override(
 pub(super) async fn clear_override(
     service: &Service,
     system: &Resource,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let settings = settings(service, system).await?;
     let place = settings.as_ref().unwrap_or(system);
@@ -239,7 +242,8 @@ pub(super) async fn clear_override(
     patch_first(service, place, &[json!({"BootSourceOverrideEnabled": "Disabled"})], entitled).await
 }
 
-/// The best of `values` that the BMC allows for a property. One that does not say what it allows is taken to allow all.
+/// The first of `values` that the BMC allows for a property. If it lists none, all are assumed to
+/// be allowed.
 fn allowed(
     system: &Resource,
     property: &str,
@@ -262,7 +266,7 @@ pub(super) async fn set_http_boot(
     profile: &Profile,
     iso: &str,
     source: Source,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let settings = settings(service, system).await?;
     service

@@ -34,7 +34,7 @@ impl Default for Timeouts {
 }
 
 impl Timeouts {
-    /// These timeouts, with those that the node sets in their place.
+    /// Applies the node's overrides.
     pub(super) fn of_node(self, info: &Map<String, Value>) -> Result<Self, HardwareError> {
         let read = |key, default| match number(info, key, TIMEOUT_SECONDS_MAX)? {
             Some(0) => Err(wrong(key, &info[key], "is less than 1 second")),
@@ -47,7 +47,8 @@ impl Timeouts {
     }
 }
 
-/// BMCs close idle connections themselves, some within 15 s; one that is closed while a request is sent costs an attempt.
+/// BMCs close idle connections themselves, some within 15 s; one that is closed while a request is
+/// sent costs an attempt.
 const IDLE_LIMIT: Duration = Duration::from_secs(10);
 
 /// HTTP clients, one for each [`Trust`]: they hold the open connections.
@@ -82,7 +83,7 @@ fn build(trust: &Trust, timeouts: Timeouts) -> Result<Client, HardwareError> {
         .redirect(Policy::none());
     match trust {
         Trust::System => client.build().map_err(|error| failed(Path::new("the system"), &error)),
-        Trust::Anybody => client
+        Trust::Unverified => client
             .tls_danger_accept_invalid_certs(true)
             .tls_info(true)
             .build()
@@ -93,7 +94,7 @@ fn build(trust: &Trust, timeouts: Timeouts) -> Result<Client, HardwareError> {
             let tls = pinning(*fingerprint).map_err(|error| unusable(&error))?;
             client.tls_backend_preconfigured(tls).build().map_err(|error| unusable(&error))
         }
-        Trust::These { path, pem } => {
+        Trust::CaFile { path, pem } => {
             let tls = trusting(pem).map_err(|error| failed(path, &error))?;
             client.tls_backend_preconfigured(tls).build().map_err(|error| failed(path, &error))
         }

@@ -6,13 +6,13 @@ use super::resource::Resource;
 use super::service::Service;
 use crate::HardwareError;
 
-/// Members of a collection that are read; real ones have up to some hundred.
+/// Maximum number of members to read. Real collections have up to a few hundred.
 pub(super) const MEMBERS_MAX: usize = 2000;
 
-/// Pages of a collection that are read.
+/// Maximum number of pages to read.
 const PAGES_MAX: usize = 100;
 
-/// Requests that are sent to one BMC at a time.
+/// Maximum number of concurrent requests to one BMC.
 const REQUESTS_AT_ONCE: usize = 4;
 
 /// The treatment of a resource that exists, and that the BMC refuses to serve.
@@ -35,7 +35,7 @@ impl Service {
         }
     }
 
-    /// The same for a resource that is needed.
+    /// Like [`Self::linked`], but a missing resource is an error.
     pub(super) async fn required(
         &self,
         from: &Resource,
@@ -78,7 +78,7 @@ impl Service {
         Ok(manager)
     }
 
-    /// The same, where it is needed.
+    /// Like [`Self::manager`], but a missing manager is an error.
     pub(super) async fn required_manager(
         &self,
         system: &Resource,
@@ -129,7 +129,7 @@ impl Service {
         }
     }
 
-    /// Those of the resources that the BMC serves.
+    /// Reads the resources, and skips those that the BMC does not serve.
     pub(super) async fn each(&self, paths: &[String]) -> Result<Vec<Resource>, HardwareError> {
         self.each_of(paths, Withheld::Skipped).await
     }

@@ -1,5 +1,5 @@
-//! The serial console (DSP0268, `SerialConsole` of `ComputerSystem` and, before there was that, of `Manager`). Redfish says how it is
-//! reached, and carries none itself.
+//! The serial console (DSP0268, `SerialConsole` of `ComputerSystem`, or of `Manager` in older
+//! schemas). Redfish only advertises the protocols that carry it.
 
 use std::collections::BTreeSet;
 
@@ -12,10 +12,11 @@ use crate::{Bmc, HardwareError, SerialConsole, ssh};
 
 const SSH_PORT: u64 = 22;
 
-/// Ways that a system can have to its console.
-const WAYS: [&str; 4] = ["IPMI", "SSH", "Telnet", "WebSocket"];
+/// The console protocols that a system can list.
+const PROTOCOLS: [&str; 4] = ["IPMI", "SSH", "Telnet", "WebSocket"];
 
-/// What hardware type `ipmi` is told of a BMC: the same address and login, unless `driver_info` has others for it.
+/// The `driver_info` for IPMI to the same BMC: the Redfish address and login, unless `ipmi_*` keys
+/// override them.
 pub(super) fn ipmi_info(access: &Access, driver_info: &Map<String, Value>) -> Map<String, Value> {
     let host = access.origin.host_str().unwrap_or_default().trim_matches(['[', ']']);
     let login = access.login.iter().flat_map(|login| {
@@ -27,9 +28,9 @@ pub(super) fn ipmi_info(access: &Access, driver_info: &Map<String, Value>) -> Ma
     same.chain(own.map(|(key, value)| (key.clone(), value.clone()))).collect()
 }
 
-/// The ways to the console that are switched on.
+/// The enabled console protocols.
 #[derive(Debug, Default)]
-pub(super) struct Ways {
+pub(super) struct Protocols {
     /// With its port, if the BMC names one.
     ipmi: Option<Option<u64>>,
     /// The port, and the command that attaches to the console.
@@ -41,7 +42,7 @@ pub(super) struct Ways {
 const SSH_ADVICE: &str = "by SSH, for operators, once driver_info.console_ssh_hostkey has the key \
                           that `ssh-keyscan` prints for the BMC";
 
-impl Ways {
+impl Protocols {
     /// The remark of a probe.
     pub(super) fn describe(&self, system: &Resource) -> Result<String, HardwareError> {
         match (&self.ipmi, &self.ssh) {
@@ -53,10 +54,13 @@ impl Ways {
 }
 
 impl Machine {
-    /// A BMC lists the ways that it supports, also those whose protocol is off.
-    pub(super) async fn console_ways(&self, system: &Resource) -> Result<Ways, HardwareError> {
+    /// A BMC lists the protocols that it supports, even disabled ones.
+    pub(super) async fn console_protocols(
+        &self,
+        system: &Resource,
+    ) -> Result<Protocols, HardwareError> {
         let mut listed = BTreeSet::new();
-        for way in WAYS {
+        for way in PROTOCOLS {
             if system.flag(&format!("/SerialConsole/{way}/ServiceEnabled"))? == Some(true) {
                 listed.insert(way.to_owned());
             }
@@ -70,7 +74,7 @@ impl Machine {
             let found = self.service.linked(&manager, "/NetworkProtocol").await?;
             protocols = found.map(|it| it.body).unwrap_or_default();
         }
-        // iDRAC lists no way to its console, but has each one whose protocol is enabled.
+        // iDRAC lists no console protocols, but serves the console over each enabled one.
         let is_on = |way: &str| match protocols[way]["ProtocolEnabled"].as_bool() {
             Some(is_enabled) => is_enabled && (listed.is_empty() || listed.contains(way)),
             None => listed.contains(way),
@@ -100,7 +104,7 @@ impl Machine {
             obstacle +=
                 "; for SSH, set driver_info.console_ssh_command to the BMC's attach command";
         }
-        Ok(Ways {
+        Ok(Protocols {
             ipmi: is_on("IPMI").then_some(ipmi_port),
             ssh: command.filter(|_| has_ssh).map(|command| (port, command.to_owned())),
             obstacle,
@@ -113,8 +117,8 @@ impl Machine {
     ) -> Result<SerialConsole, HardwareError> {
         let system = self.system().await?;
         // With keys of its own for IPMI, the operator knows better than the BMC's list.
-        let ways = match self.console_ways(&system).await {
-            Err(error) if self.has_ipmi_keys && !error.is_retryable() => Ways::default(),
+        let ways = match self.console_protocols(&system).await {
+            Err(error) if self.has_ipmi_keys && !error.is_retryable() => Protocols::default(),
             ways => ways?,
         };
         if ways.ipmi.is_none() && !self.has_ipmi_keys {
@@ -138,7 +142,7 @@ impl Machine {
             return self.open_ipmi_console(take_over).await;
         };
         let system = self.system().await?;
-        let ways = self.console_ways(&system).await?;
+        let ways = self.console_protocols(&system).await?;
         let (port, command) =
             ways.ssh.ok_or_else(|| system.request.failed(ways.obstacle, false))?;
         let missing = HardwareError::DriverInfoMissing { key: "redfish_username", hint: "" };
@@ -164,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn by_ipmi_it_is_the_same_bmc_unless_told_otherwise() {
+    fn ipmi_defaults_to_redfish_address_and_login() {
         let mut info = json!({
             "redfish_address": "https://[fd00::1]:8443", "redfish_username": "root",
             "redfish_password": "hunter2",

@@ -12,7 +12,7 @@ use super::resource::{Resource, label};
 use super::service::Service;
 use super::task::{self, State};
 use crate::poll::{paced, until};
-use crate::{Entitled, HardwareError};
+use crate::{FenceCheck, HardwareError};
 
 pub(super) const IMPORT: &str = "OemManager.ImportSystemConfiguration";
 
@@ -29,7 +29,7 @@ pub(super) async fn boot_virtual_cd(
     service: &Service,
     system: &Resource,
     lasting: bool,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     set_first_boot_device(
         service,
@@ -45,7 +45,7 @@ pub(super) async fn boot_virtual_cd(
 pub(super) async fn boot_normally(
     service: &Service,
     system: &Resource,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     set_first_boot_device(service, system, "Normal", "Enabled", entitled).await
 }
@@ -55,7 +55,7 @@ async fn set_first_boot_device(
     system: &Resource,
     device: &str,
     once: &str,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let manager = service.required_manager(system).await?;
     let component = manager.id().replace(['"', '<', '>', '&'], "");
@@ -100,7 +100,7 @@ async fn import(
     service: &Service,
     manager: &Resource,
     profile: &str,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<Answer, HardwareError> {
     let target = Action::required(manager, IMPORT)?.target;
     let body = json!({"ShareParameters": {"Target": ["ALL"]}, "ImportBuffer": profile});
@@ -119,7 +119,7 @@ async fn import_after_jobs(
     system: &Resource,
     manager: &Resource,
     profile: &str,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     // Keeps the old system from starting, if the BMC accepts it.
     let setup = json!({"Boot": {"BootSourceOverrideTarget": "BiosSetup", "BootSourceOverrideEnabled": "Once"}});
@@ -145,7 +145,7 @@ pub(super) async fn convert_to_raid(
     service: &Service,
     system: &Resource,
     drives: &[&str],
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<Answer, HardwareError> {
     let raid = service.required(system, "/Links/Oem/Dell/DellRaidService").await?;
     let target = Action::required(&raid, "DellRaidService.ConvertToRAID")?.target;
@@ -156,7 +156,7 @@ pub(super) async fn convert_to_raid(
 pub(super) async fn wait_for_real_time(
     service: &Service,
     system: &Resource,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let Some(manager) = service.manager(system).await? else { return Ok(()) };
     let lifecycle = service.linked(&manager, "/Links/Oem/Dell/DellLCService").await?;
@@ -172,12 +172,13 @@ pub(super) async fn wait_for_real_time(
     paced(READY_TIMEOUT, JOB_POLL_INTERVALS, is_ready).await.map(drop)
 }
 
-/// Creates the job that applies pending BIOS settings, on an iDRAC that does not take an apply time.
+/// Creates the job that applies pending BIOS settings, on an iDRAC that does not take an apply
+/// time.
 pub(super) async fn schedule_settings(
     service: &Service,
     system: &Resource,
     settings: &str,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let manager = service.required_manager(system).await?;
     let jobs = format!("{}/Jobs", manager.path.trim_end_matches('/'));
@@ -192,7 +193,7 @@ pub(super) async fn schedule_settings(
 pub(super) async fn clear_jobs(
     service: &Service,
     system: &Resource,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let manager = service.required_manager(system).await?;
     let jobs = service.required(&manager, "/Links/Oem/Dell/DellJobService").await?;

@@ -11,7 +11,7 @@ use super::resource::Resource;
 use super::service::Service;
 use super::{huawei, task};
 use crate::poll::until;
-use crate::{Entitled, HardwareError};
+use crate::{FenceCheck, HardwareError};
 
 /// How long a BMC may take to show a medium as inserted or gone: Ironic's limit.
 pub(super) const MEDIUM_TIMEOUT: Duration = Duration::from_secs(60);
@@ -80,7 +80,7 @@ impl Drive {
         &self,
         service: &Service,
         body: &Value,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<Answer, HardwareError> {
         let answer = service.patch(&self.0, body, entitled).await?;
         if answer.is_bad_request() && answer.mentions(&["Inserted", "WriteProtected"]) {
@@ -98,7 +98,7 @@ impl Drive {
         &self,
         service: &Service,
         url: &str,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<Insertion, HardwareError> {
         // An ejection changes the ETag, and on some BMCs the list of actions.
         let reread = if self.is_inserted()? { Some(self.reread(service).await?) } else { None };
@@ -121,7 +121,7 @@ impl Drive {
         &self,
         service: &Service,
         url: &str,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<Insertion, HardwareError> {
         let answer = if let Some(action) = Action::of(&self.0, INSERT) {
             insert_by_action(service, &action.with_info(service).await?, url, entitled).await?
@@ -164,7 +164,7 @@ impl Drive {
     pub(super) async fn eject(
         &self,
         service: &Service,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
         if !self.is_inserted()? {
             return Ok(());
@@ -187,7 +187,7 @@ impl Drive {
     async fn request_ejection(
         &self,
         service: &Service,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<Answer, HardwareError> {
         let action = Action::of(&self.0, EJECT).map(|action| (action.target, json!({})));
         match action.or_else(|| huawei::media_request(&self.0, None)) {
@@ -221,13 +221,13 @@ fn naming_server(mut error: HardwareError, url: &str) -> HardwareError {
     error
 }
 
-/// BMCs differ in the parameters that they know and require. Those without `ActionInfo` name the parameter when they refuse: it
-/// is then left out if it was sent, and added if it was not.
+/// BMCs differ in the parameters that they know and require. Those without `ActionInfo` name the
+/// parameter when they refuse: it is then left out if it was sent, and added if it was not.
 async fn insert_by_action(
     service: &Service,
     action: &Action,
     url: &str,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<Answer, HardwareError> {
     // AMI requires credentials even for a server that has none.
     let credentials = vec![("UserName", json!("none")), ("Password", json!("none"))];

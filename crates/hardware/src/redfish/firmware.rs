@@ -9,9 +9,9 @@ use super::resource::Resource;
 use super::service::Service;
 use super::{dell, inventory, update};
 use crate::profile::Profile;
-use crate::{Entitled, Firmware, HardwareError};
+use crate::{FenceCheck, Firmware, HardwareError};
 
-/// What the BMC reports. What it lacks or withholds is left out.
+/// Reads the firmware, and omits whatever the BMC lacks or withholds.
 pub(super) async fn read(service: &Service, system: &Resource) -> Result<Firmware, HardwareError> {
     let mut firmware = Firmware::default();
     if let Some(bios) = bios(service, system).await? {
@@ -74,7 +74,7 @@ pub(super) async fn set_secure_boot(
     service: &Service,
     system: &Resource,
     enabled: bool,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let secure_boot = service.required(system, "/SecureBoot").await?;
     if secure_boot.flag("/SecureBootEnable")? == Some(enabled) {
@@ -92,7 +92,7 @@ pub(super) async fn set_secure_boot(
 pub(super) async fn reset_bios(
     service: &Service,
     system: &Resource,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let action = Action::required(&service.required(system, "/Bios").await?, "Bios.ResetBios")?
         .with_info(service)
@@ -110,11 +110,12 @@ pub(super) async fn set_bios(
     system: &Resource,
     profile: &Profile,
     settings: &Map<String, Value>,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let bios = service.required(system, "/Bios").await?;
     let mut body = json!({"Attributes": settings});
-    // BMCs that could also apply them at once, or in a maintenance window, must be told when (DSP0266 9.10).
+    // BMCs that could also apply them at once, or in a maintenance window, must be told when
+    // (DSP0266 9.10).
     let has_apply_time = bios
         .texts("/@Redfish.Settings/SupportedApplyTimes")?
         .unwrap_or_default()

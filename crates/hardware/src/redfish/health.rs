@@ -7,13 +7,14 @@ use super::service::Service;
 use crate::health::LOG_ENTRIES_MAX;
 use crate::{HardwareError, Health, HealthReport, LogEntry, Sensor};
 
-/// Sensors that are reported.
+/// Maximum number of sensors to report.
 const SENSORS_MAX: usize = 400;
 
 /// Ids of the log services that hold hardware events, in order of preference.
 const LOGS: [&str; 6] = ["IML", "PlatformLog", "SEL", "Log1", "EventLog", "Log"];
 
-/// The arrays of `Thermal` and `Power`, with the property that has an entry's reading, and its unit.
+/// The arrays of `Thermal` and `Power`, with the property that has an entry's reading, and its
+/// unit.
 const READINGS: [(&str, &str, &str); 5] = [
     ("Temperatures", "ReadingCelsius", "Cel"),
     ("Fans", "Reading", ""),
@@ -46,7 +47,8 @@ pub(super) async fn read(
     })
 }
 
-/// `Thermal` and `Power` have all readings in two requests. Only BMCs without them are asked for each sensor.
+/// `Thermal` and `Power` have all readings in two requests. Only BMCs without them are asked for
+/// each sensor.
 async fn sensors(service: &Service, system: &Resource) -> Result<Vec<Sensor>, HardwareError> {
     let mut sensors = Vec::new();
     let mut all_chassis = service.each(&system.links("/Links/Chassis")?).await?;

@@ -1,4 +1,5 @@
-//! The light by which a machine is found (DSP0268): `LocationIndicatorActive`, or `IndicatorLED`, which it replaces since 2020.3.
+//! The identification LED (DSP0268): `LocationIndicatorActive`, or `IndicatorLED`, which it
+//! replaces since 2020.3.
 
 use std::time::Duration;
 
@@ -7,20 +8,20 @@ use serde_json::{Value, json};
 use super::resource::Resource;
 use super::service::Service;
 use crate::poll::until;
-use crate::{Entitled, HardwareError, Indicator};
+use crate::{FenceCheck, HardwareError, Indicator};
 
 const ACTIVE: &str = "/LocationIndicatorActive";
 const LED: &str = "/IndicatorLED";
 
-/// How long a BMC may take to show it.
+/// Timeout for the BMC to report the new state.
 const SHOWN_LIMIT: Duration = Duration::from_secs(10);
 
-/// Sets the light of the system or, where that has none, of its chassis.
+/// Sets the system's LED, or else that of its chassis.
 pub(super) async fn set(
     service: &Service,
     system: Resource,
     indicator: Indicator,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let chassis = system.link("/Links/Chassis/0")?.map(str::to_owned);
     let owner = match (is_seen(&system)?, chassis) {
@@ -39,13 +40,14 @@ pub(super) async fn set(
     })
 }
 
-/// Whether its light is lit or blinks; none when it has none.
+/// Whether the LED is lit or blinking; `None` if the resource has none.
 fn is_seen(owner: &Resource) -> Result<Option<bool>, HardwareError> {
     let led = owner.text(LED)?.map(|led| matches!(led, "Lit" | "Blinking"));
     Ok(owner.flag(ACTIVE)?.or(led))
 }
 
-/// In the newer words where the BMC has them, but for blinking, which only the older ones can ask for.
+/// The PATCH body. Prefers the newer property, except for blinking, which only the older one
+/// supports.
 fn order(owner: &Resource, indicator: Indicator) -> Result<Value, HardwareError> {
     let (has_active, has_led) = (owner.flag(ACTIVE)?.is_some(), owner.text(LED)?.is_some());
     match indicator {

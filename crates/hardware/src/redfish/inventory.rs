@@ -163,7 +163,7 @@ async fn boot_interfaces(
     Ok(service.members(system, "/Boot/BootOptions").await?.iter().filter_map(interface).collect())
 }
 
-/// The address in lower case with colons, unless it is none or a placeholder.
+/// The address in lower case with colons; `None` if it is invalid or a placeholder.
 fn mac_address(text: &str) -> Option<String> {
     let digits = text.replace([':', '-'], "").to_ascii_lowercase();
     let is_real = digits.len() == 12

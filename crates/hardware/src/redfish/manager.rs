@@ -9,9 +9,10 @@ use super::action::Action;
 use super::resource::Resource;
 use super::service::Service;
 use crate::poll::until;
-use crate::{Entitled, HardwareError, Subscriptions, unclaimed};
+use crate::{FenceCheck, HardwareError, Subscriptions, unclaimed};
 
-/// How long a BMC may keep answering after it has accepted a restart, and how long it may take to return.
+/// How long a BMC may keep answering after it has accepted a restart, and how long it may take to
+/// return.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(120);
 const RETURN_TIMEOUT: Duration = Duration::from_secs(900);
 
@@ -21,7 +22,7 @@ const SHOWN: [&str; 5] = ["Id", "Context", "Protocol", "Destination", "EventType
 pub(super) async fn restart(
     service: &Service,
     system: &Resource,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let manager = service.required_manager(system).await?;
     let action = Action::required(&manager, "#Manager.Reset")?.with_info(service).await?;

@@ -8,7 +8,7 @@ use super::resource::Resource;
 use super::{Machine, ami, dell};
 use crate::poll::until;
 use crate::profile::Profile;
-use crate::{BootDevice, BootMode, Entitled, HardwareError};
+use crate::{BootDevice, BootMode, FenceCheck, HardwareError};
 
 /// The same files at two base URLs.
 #[derive(Debug, Clone)]
@@ -20,7 +20,7 @@ pub(super) struct Mirror {
 const HTTPS_ADVICE: &str = "; this BMC fetches virtual media only by HTTPS: add [http.https] to the conductor's \
                             configuration, or use an https:// URL";
 
-/// What a machine is to boot next.
+/// The source of the next boot.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Next<'a> {
     Iso { url: &'a str, config_drive: Option<&'a str>, lasting: bool },
@@ -78,11 +78,11 @@ impl Machine {
         Ok(drives)
     }
 
-    /// The same when a medium is to be inserted, so that having none is an error.
+    /// Like [`Self::drives`], but having none is an error.
     async fn required_drives(
         &self,
         system: &Resource,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<Vec<Drive>, HardwareError> {
         let drives = self.drives(system).await?;
         if !drives.is_empty() {
@@ -129,13 +129,13 @@ impl Machine {
         }
     }
 
-    /// Has the image in one of the drives, and no medium in the others. Returns that drive.
+    /// Inserts the image into one of the drives, and empties the others. Returns that drive.
     async fn insert<'a>(
         &self,
         mut drives: Vec<&'a Drive>,
         profile: &Profile,
         url: &str,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<Option<&'a Drive>, HardwareError> {
         let urls = self.urls(profile, url);
         let mut holder = None;
@@ -173,7 +173,7 @@ impl Machine {
     async fn eject<'a>(
         &self,
         drives: impl IntoIterator<Item = &'a Drive>,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
         let drives: Vec<_> = drives.into_iter().collect();
         for drive in drives {
@@ -194,7 +194,7 @@ impl Machine {
     pub(super) async fn change_cd(
         &self,
         image: Option<&str>,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
         let system = self.system().await?;
         let Some(image) = image else {
@@ -206,11 +206,12 @@ impl Machine {
             .map(drop)
     }
 
-    /// Sets what the machine boots next. Afterwards the virtual drives hold nothing but the ISO and its config drive.
+    /// Sets what the machine boots next. Afterwards the virtual drives hold nothing but the ISO and
+    /// its config drive.
     pub(super) async fn prepare_boot(
         &self,
         next: Next<'_>,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
         let (service, system) = (&self.service, self.system().await?);
         let profile = self.profile(&system).await?;
@@ -266,7 +267,7 @@ impl Machine {
         &self,
         url: &str,
         config_drive: Option<&str>,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
         let system = self.system().await?;
         let drives = self.drives(&system).await?;
@@ -291,7 +292,7 @@ impl Machine {
         profile: &Profile,
         iso: &str,
         config_drive: Option<&str>,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
         let drives = self.required_drives(system, entitled).await?;
         // A drive that takes both kinds may already hold the config drive.
@@ -328,7 +329,7 @@ impl Machine {
     pub(super) async fn eject_after_boot(
         &self,
         mark: Option<&str>,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
         let system = self.system().await?;
         let is_ours = |drive: &Drive| {
@@ -345,9 +346,10 @@ impl Machine {
         system: &Resource,
         profile: &Profile,
         drives: &[Drive],
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
-        // Before the ejection, because the medium is the only sign that the setting may be in place.
+        // Before the ejection, because the medium is the only sign that the setting may be in
+        // place.
         if profile.boots_cd_by_dell_import
             && drives.iter().any(|drive| drive.is_inserted().unwrap_or_default())
         {

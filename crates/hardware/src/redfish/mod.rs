@@ -1,5 +1,5 @@
-//! Hardware type `redfish`: machines whose BMC serves Redfish (DMTF DSP0266, schemas DSP8010). The deploy ramdisk is an
-//! ISO in a virtual CD drive that the BMC fetches over HTTP.
+//! Hardware type `redfish`: machines whose BMC serves Redfish (DMTF DSP0266, schemas DSP8010). The
+//! deploy ramdisk is an ISO in a virtual CD drive that the BMC fetches over HTTP.
 
 mod access;
 mod action;
@@ -51,7 +51,7 @@ use crate::driver_info::{forced_persistence, text};
 use crate::ipmi::Ipmi;
 use crate::profile::Profile;
 use crate::{
-    Bmc, BootDevice, BootMode, Disk, Entitled, Firmware, FirmwareChange, FirmwareFile,
+    Bmc, BootDevice, BootMode, Disk, FenceCheck, Firmware, FirmwareChange, FirmwareFile,
     HardwareError, HealthReport, Indicator, Inventory, SerialConsole, StagedTask, Subscriptions,
     Summary, SystemInfo, Update, Upkeep, Volume, WantedVolume, ssh,
 };
@@ -68,9 +68,9 @@ use session::Sessions;
 /// The hardware type, with the connections and sessions that its machines share.
 #[derive(Clone, Default)]
 pub struct Redfish {
-    /// For machines that name none.
+    /// The default for nodes without a `deploy_iso`.
     deploy_iso: Option<String>,
-    /// For their serial consoles.
+    /// The driver for serial consoles.
     ipmi: Ipmi,
     mirror: Option<Mirror>,
     timeouts: Timeouts,
@@ -90,12 +90,12 @@ pub struct Machine {
     service: Service,
     /// `redfish_system_id`.
     system_path: Option<String>,
-    /// Its query may be what lets the BMC fetch it.
+    /// The URL's query may contain a credential.
     deploy_iso: Option<String>,
     ipmi: Ipmi,
-    /// What that is told of the same BMC.
+    /// The `driver_info` for IPMI to the same BMC.
     ipmi_info: Map<String, Value>,
-    /// Whether the node has keys of its own for that.
+    /// Whether the node has its own `ipmi_*` keys.
     has_ipmi_keys: bool,
     ssh: ssh::Keys,
     boots_by_http: bool,
@@ -114,26 +114,27 @@ impl std::fmt::Debug for Machine {
 }
 
 impl Redfish {
-    /// The hardware type. `deploy_iso` is the URL of the ISO with the deploy ramdisk, as BMCs reach it, for machines
-    /// whose `driver_info` has no `deploy_iso`.
+    /// The hardware type. `deploy_iso` is the URL of the ISO with the deploy ramdisk, as BMCs reach
+    /// it, for machines whose `driver_info` has no `deploy_iso`.
     #[must_use]
     pub fn new(deploy_iso: Option<String>) -> Self {
         Self { deploy_iso, ..Self::default() }
     }
 
-    /// The same, with this `ipmitool` for serial consoles.
+    /// Sets the `ipmitool` for serial consoles.
     #[must_use]
     pub fn with_ipmi(self, ipmi: Ipmi) -> Self {
         Self { ipmi, ..self }
     }
 
-    /// The same, with these timeouts for nodes that set none.
+    /// Sets the timeouts for nodes that set none.
     #[must_use]
     pub fn with_timeouts(self, timeouts: Timeouts) -> Self {
         Self { timeouts, ..self }
     }
 
-    /// The same, where every image below the URL `http` is also served below `https`, for BMCs that require it.
+    /// Declares that every image below the URL `http` is also served below `https`, for BMCs that
+    /// require it.
     #[must_use]
     pub fn with_https_mirror(self, http: String, https: String) -> Self {
         Self { mirror: Some(Mirror { http, https }), ..self }
@@ -145,13 +146,14 @@ impl Redfish {
         self.sessions.log_out(idle).await;
     }
 
-    /// The machine that a node's `driver_info` names, by Ironic's keys: `redfish_address`, `redfish_system_id`,
-    /// `redfish_username`, `redfish_password`, `redfish_verify_ca`, `redfish_auth_type`, `deploy_iso`. For its serial console it may
-    /// have keys of hardware type `ipmi`, too.
+    /// The machine that a node's `driver_info` names, by Ironic's keys: `redfish_address`,
+    /// `redfish_system_id`, `redfish_username`, `redfish_password`, `redfish_verify_ca`,
+    /// `redfish_auth_type`, `deploy_iso`. For its serial console it may have keys of hardware type
+    /// `ipmi`, too.
     ///
     /// # Errors
-    /// [`HardwareError::DriverInfo`] and [`HardwareError::DriverInfoMissing`]; [`HardwareError::Io`] when the
-    /// file of `redfish_verify_ca` cannot be read.
+    /// [`HardwareError::DriverInfo`] and [`HardwareError::DriverInfoMissing`];
+    /// [`HardwareError::Io`] when the file of `redfish_verify_ca` cannot be read.
     pub fn machine(&self, driver_info: &Map<String, Value>) -> Result<Machine, HardwareError> {
         let access = Access::read(driver_info)?;
         let own_iso = [text(driver_info, "deploy_iso")?, text(driver_info, "redfish_deploy_iso")?];
@@ -187,20 +189,24 @@ impl Redfish {
 }
 
 impl Machine {
-    /// The same machine, whose firmware loads ISOs by UEFI HTTP boot and not from a virtual CD.
+    /// Sets whether the firmware loads ISOs by UEFI HTTP boot instead of from a virtual CD.
     #[must_use]
     pub fn with_http_boot(self, boots_by_http: bool) -> Self {
         Self { boots_by_http, ..self }
     }
 
-    async fn switch(&self, way: power::Way, entitled: Entitled<'_>) -> Result<(), HardwareError> {
+    async fn switch(
+        &self,
+        way: power::Transition,
+        entitled: FenceCheck<'_>,
+    ) -> Result<(), HardwareError> {
         power::switch(&self.service, self.system().await?, way, entitled).await
     }
 
     async fn boot_from(
         &self,
         device: BootDevice,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
         let next = match (device, &self.deploy_iso) {
             (BootDevice::Disk | BootDevice::Network { .. } | BootDevice::Setup, _) => {
@@ -224,7 +230,7 @@ impl Machine {
     async fn change(
         &self,
         change: FirmwareChange<'_>,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<(), HardwareError> {
         let (service, system) = (&self.service, self.system().await?);
         match change {
@@ -263,7 +269,7 @@ impl Bmc for Machine {
     fn set_boot_device<'a>(
         &'a self,
         device: BootDevice,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.boot_from(device, entitled).boxed()
     }
@@ -273,7 +279,7 @@ impl Bmc for Machine {
         iso: &'a str,
         config_drive: Option<&'a str>,
         lasting: bool,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.prepare_boot(Next::Iso { url: iso, config_drive, lasting }, entitled).boxed()
     }
@@ -281,7 +287,7 @@ impl Bmc for Machine {
     fn set_virtual_media<'a>(
         &'a self,
         image: Option<&'a str>,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.change_cd(image, entitled).boxed()
     }
@@ -289,24 +295,34 @@ impl Bmc for Machine {
     fn set_indicator<'a>(
         &'a self,
         indicator: Indicator,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move { indicator::set(&self.service, self.system().await?, indicator, entitled).await }.boxed()
     }
 
-    fn power_on<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {
+    fn power_on<'a>(
+        &'a self,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.switch(power::SWITCH_ON, entitled).boxed()
     }
 
-    fn power_off<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {
+    fn power_off<'a>(
+        &'a self,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.switch(power::SWITCH_OFF, entitled).boxed()
     }
 
-    fn force_off<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+    fn force_off<'a>(&'a self, entitled: FenceCheck<'a>) -> Outcome<'a, ()> {
         async move { power::force_off(&self.service, self.system().await?, entitled).await }.boxed()
     }
 
-    fn eject_media<'a>(&'a self, mark: Option<&'a str>, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+    fn eject_media<'a>(
+        &'a self,
+        mark: Option<&'a str>,
+        entitled: FenceCheck<'a>,
+    ) -> Outcome<'a, ()> {
         self.eject_after_boot(mark, entitled).boxed()
     }
 
@@ -330,7 +346,10 @@ impl Bmc for Machine {
         self.service.request_timeout
     }
 
-    fn shut_down<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {
+    fn shut_down<'a>(
+        &'a self,
+        entitled: FenceCheck<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.switch(power::SHUT_DOWN, entitled).boxed()
     }
 
@@ -341,14 +360,14 @@ impl Bmc for Machine {
     fn reset<'a>(
         &'a self,
         gracefully: bool,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move { power::reset(&self.service, &self.system().await?, gracefully, entitled).await }.boxed()
     }
 
     fn inject_nmi<'a>(
         &'a self,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move { power::inject_nmi(&self.service, self.system().await?, entitled).await }
             .boxed()
@@ -370,7 +389,7 @@ impl Bmc for Machine {
     fn set_boot_mode<'a>(
         &'a self,
         mode: BootMode,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move {
             let system = self.system().await?;
@@ -387,7 +406,7 @@ impl Bmc for Machine {
     fn change_firmware<'a>(
         &'a self,
         change: FirmwareChange<'a>,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.change(change, entitled).boxed()
     }
@@ -403,7 +422,7 @@ impl Bmc for Machine {
         self.open_any_console(take_over).boxed()
     }
 
-    fn boot_installed_system<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+    fn boot_installed_system<'a>(&'a self, entitled: FenceCheck<'a>) -> Outcome<'a, ()> {
         self.prepare_boot(Next::InstalledSystem, entitled).boxed()
     }
 
@@ -411,7 +430,7 @@ impl Bmc for Machine {
         &'a self,
         iso: &'a str,
         config_drive: Option<&'a str>,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> Outcome<'a, ()> {
         self.renew_iso(iso, config_drive, entitled).boxed()
     }
@@ -436,7 +455,7 @@ impl Bmc for Machine {
         &'a self,
         component: &'a str,
         url: &'a str,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> Outcome<'a, Update> {
         update::fetch(&self.service, component, url, entitled).boxed()
     }
@@ -445,7 +464,7 @@ impl Bmc for Machine {
         &'a self,
         component: &'a str,
         file: FirmwareFile,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> Outcome<'a, Option<StagedTask>> {
         update::upload(&self.service, component, file, entitled).boxed()
     }
@@ -515,7 +534,7 @@ impl Bmc for Machine {
     fn create_volumes<'a>(
         &'a self,
         wanted: &'a [WantedVolume],
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> Outcome<'a, Vec<StagedTask>> {
         self.create_volumes_except(wanted, &[], entitled)
     }
@@ -524,7 +543,7 @@ impl Bmc for Machine {
         &'a self,
         wanted: &'a [WantedVolume],
         kept: &'a [(String, Disk)],
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> Outcome<'a, Vec<StagedTask>> {
         async move { self.raid().await?.create(wanted, kept, entitled).await }.boxed()
     }
@@ -547,12 +566,12 @@ impl Bmc for Machine {
     fn delete_volumes<'a>(
         &'a self,
         keep: &'a [String],
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> Outcome<'a, Vec<StagedTask>> {
         async move { self.raid().await?.delete(keep, entitled).await }.boxed()
     }
 
-    fn maintain<'a>(&'a self, upkeep: Upkeep, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+    fn maintain<'a>(&'a self, upkeep: Upkeep, entitled: FenceCheck<'a>) -> Outcome<'a, ()> {
         async move {
             let system = self.system().await?;
             match upkeep {

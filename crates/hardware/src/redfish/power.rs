@@ -8,45 +8,43 @@ use super::answer::Answer;
 use super::resource::Resource;
 use super::service::Service;
 use crate::poll::{POWER_LIMIT, until};
-use crate::{Entitled, HardwareError};
+use crate::{FenceCheck, HardwareError};
 
-/// `PowerState` of a machine that runs.
 const ON: &str = "On";
-/// `PowerState` of a machine that does not.
 pub(super) const OFF: &str = "Off";
 
-/// A way to a power state.
-pub(super) struct Way {
-    /// `PowerState` in the end.
+/// A change of power state.
+pub(super) struct Transition {
+    /// The target `PowerState`.
     wanted: &'static str,
-    /// Kinds of reset that lead there, the best first. `PushPowerButton` is in none: it does the opposite when it is repeated.
+    /// Reset types in order of preference. `PushPowerButton` is never used, because it toggles and
+    /// so is not idempotent.
     pub(super) resets: &'static [&'static str],
-    /// `PowerState` of a machine that is being switched so, for which nothing is left to ask.
+    /// The `PowerState` that shows this change in progress, in which no request is needed.
     on_the_way: Option<&'static str>,
 }
 
-/// Switches it on.
-pub(super) const SWITCH_ON: Way =
-    Way { wanted: ON, resets: &["On", "ForceOn"], on_the_way: Some("PoweringOn") };
-/// Switches it off, at once. Also one that is powering off: its operating system may have been asked to, and hang.
-pub(super) const SWITCH_OFF: Way = Way { wanted: OFF, resets: &["ForceOff"], on_the_way: None };
-/// Has the operating system shut down.
-pub(super) const SHUT_DOWN: Way =
-    Way { wanted: OFF, resets: &["GracefulShutdown"], on_the_way: Some("PoweringOff") };
+pub(super) const SWITCH_ON: Transition =
+    Transition { wanted: ON, resets: &["On", "ForceOn"], on_the_way: Some("PoweringOn") };
+/// Forces the power off, even from `PoweringOff`, because a graceful shutdown may hang.
+pub(super) const SWITCH_OFF: Transition =
+    Transition { wanted: OFF, resets: &["ForceOff"], on_the_way: None };
+/// A graceful shutdown.
+pub(super) const SHUT_DOWN: Transition =
+    Transition { wanted: OFF, resets: &["GracefulShutdown"], on_the_way: Some("PoweringOff") };
 
-/// What the machine's `PowerState` is.
 pub(super) fn state(system: &Resource) -> Result<&str, HardwareError> {
     let state = system.text("/PowerState")?;
-    // BMCs have it empty until they have looked at the machine for the first time.
+    // BMCs leave it empty until they have first read the machine's state.
     system.required("/PowerState", state, true)
 }
 
-/// Brings the machine to a power state. An accepted order is not taken for its execution: some BMCs accept any.
+/// Changes the power state and verifies it, because some BMCs accept any request.
 pub(super) async fn switch(
     service: &Service,
     system: Resource,
-    Way { wanted, resets, on_the_way }: Way,
-    entitled: Entitled<'_>,
+    Transition { wanted, resets, on_the_way }: Transition,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let now = state(&system)?;
     if now == wanted {
@@ -57,8 +55,8 @@ pub(super) async fn switch(
         let answer = send(service, &system, resets, entitled).await?;
         request = answer.request.clone();
         if answer.status.is_client_error() && answer.status != StatusCode::UNAUTHORIZED {
-            // A BMC refuses what is already so, because somebody pressed the button or the order before was slow; and
-            // what comes while the machine is on the way somewhere else.
+            // A BMC refuses if the machine is already in that state, after a button press or a slow
+            // earlier request, or if another transition is in progress.
             let now = service.get(&system.path).await?;
             match state(&now)? {
                 now if now == wanted => return Ok(()),
@@ -86,7 +84,7 @@ pub(super) async fn switch(
 pub(super) async fn force_off(
     service: &Service,
     system: Resource,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     if state(&system)? != OFF {
         return switch(service, system, SWITCH_OFF, entitled).await;
@@ -107,7 +105,7 @@ pub(super) async fn force_off(
 pub(super) async fn inject_nmi(
     service: &Service,
     system: Resource,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let now = state(&system)?;
     if now != ON {
@@ -121,7 +119,7 @@ async fn send(
     service: &Service,
     system: &Resource,
     resets: &[&'static str],
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<Answer, HardwareError> {
     let (target, reset) = choose(service, system, resets).await?;
     service.post(&target, &json!({"ResetType": reset}), entitled).await
@@ -149,7 +147,7 @@ pub(super) async fn reset(
     service: &Service,
     system: &Resource,
     gracefully: bool,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
     let resets = [if gracefully { "GracefulRestart" } else { "ForceRestart" }];
     send(service, system, &resets, entitled).await?.accepted().map(drop)

@@ -1,4 +1,4 @@
-//! Finding out, by reading alone, which operations a BMC offers.
+//! Detects which operations a BMC offers, with read-only requests.
 
 use bessemer_runtime::tls::Fingerprint;
 use reqwest::Method;
@@ -13,7 +13,7 @@ use super::{Machine, ami, dell, firmware, health, inventory, power, update};
 use crate::profile::Profile;
 use crate::{BootDevice, HardwareError, Interface, NetworkProtocol, Summary};
 
-/// What a BMC is, and what it offers.
+/// A BMC's identity and capabilities.
 #[derive(Debug, Clone)]
 pub struct Probe {
     /// The path of the system.
@@ -39,7 +39,8 @@ fn finding(result: Result<String, HardwareError>) -> Finding {
 }
 
 impl Machine {
-    /// The fingerprint of the BMC's certificate; `None` for plain HTTP, or unless `redfish_verify_ca` is false. No login is sent.
+    /// The fingerprint of the BMC's certificate; `None` for plain HTTP, or unless
+    /// `redfish_verify_ca` is false. No login is sent.
     ///
     /// # Errors
     /// [`HardwareError::Bmc`] when there is no connection.
@@ -56,7 +57,8 @@ impl Machine {
             .map(Fingerprint::of))
     }
 
-    /// The serial number and the network interfaces. Unlike an inventory, they can be read when the storage resources cannot.
+    /// The serial number and the network interfaces. Unlike an inventory, they can be read when the
+    /// storage resources cannot.
     ///
     /// # Errors
     /// [`HardwareError::Bmc`] when the system or its interfaces cannot be read.
@@ -65,7 +67,8 @@ impl Machine {
         Ok((system.label("/SerialNumber"), inventory::interfaces(&self.service, &system).await?))
     }
 
-    /// Reads what the BMC offers. Nothing is changed, so an operation may still fail when it is tried.
+    /// Reads what the BMC offers. Nothing is changed, so an operation may still fail when it is
+    /// tried.
     ///
     /// # Errors
     /// [`HardwareError::Bmc`] when the system cannot be read.
@@ -102,7 +105,9 @@ impl Machine {
             ("RAID", finding(self.probe_raid(&system).await)),
             (
                 "console",
-                finding(self.console_ways(&system).await.and_then(|ways| ways.describe(&system))),
+                finding(
+                    self.console_protocols(&system).await.and_then(|ways| ways.describe(&system)),
+                ),
             ),
         ];
         let bmc =

@@ -1,4 +1,5 @@
-//! Tells a BMC that is not ready from one that refuses, by its [`History`](super::history::History).
+//! Tells a BMC that is not ready from one that refuses, by its
+//! [`History`](super::history::History).
 
 use reqwest::{Method, StatusCode};
 use tokio::time::Instant;
@@ -6,7 +7,7 @@ use tokio::time::Instant;
 use super::answer::{Answer, Request};
 use super::history::LoginState;
 use super::service::{Content, Service};
-use super::session::Pass;
+use super::session::Auth;
 use crate::HardwareError;
 use crate::error::LOGIN_ADVICE;
 
@@ -38,7 +39,7 @@ impl Service {
         &self,
         path: &str,
         answer: Answer,
-        pass: &Pass,
+        pass: &Auth,
     ) -> Result<Answer, HardwareError> {
         let status = answer.status;
         if status.is_success() {
@@ -60,14 +61,14 @@ impl Service {
     }
 
     /// Reads the system, unless a healthy service has said that the path does not exist.
-    async fn is_restarting(&self, answer: &Answer, pass: &Pass) -> Result<bool, HardwareError> {
+    async fn is_restarting(&self, answer: &Answer, pass: &Auth) -> Result<bool, HardwareError> {
         let system_path = {
             let history = &self.memory.lock().history;
             let is_doubtful = history.has_failed_recently(Instant::now()) || answer.is_page();
             history
                 .system_path
                 .clone()
-                .filter(|_| is_doubtful && (*pass != Pass::Nobody || self.login.is_none()))
+                .filter(|_| is_doubtful && (*pass != Auth::Anonymous || self.login.is_none()))
         };
         let Some(path) = system_path else { return Ok(false) };
         let status = self.exchange(&Method::GET, &path, Content::default(), pass).await?.status;

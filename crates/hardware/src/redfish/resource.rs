@@ -1,5 +1,5 @@
-//! A Redfish resource as a BMC serves it. Nothing in it is taken for granted: what is absent is `None`, what is of the
-//! wrong type is an error that quotes it.
+//! Typed access to a Redfish resource. An absent property is `None`, and one of the wrong type is
+//! an error that quotes it.
 
 use serde_json::Value;
 
@@ -7,15 +7,13 @@ use super::answer::Request;
 use crate::HardwareError;
 use crate::health::printable;
 
-/// Most of a wrong value that an error repeats, in characters.
+/// Maximum length of an invalid value in an error.
 const QUOTED_CHARS_MAX: usize = 100;
 
-/// A resource.
 #[derive(Clone)]
 pub(super) struct Resource {
-    /// Where it is.
     pub(super) path: String,
-    /// How it was asked for.
+    /// The request that fetched it, for errors.
     pub(super) request: Request,
     pub(super) etag: Option<String>,
     /// The `Allow` header.
@@ -51,17 +49,17 @@ impl Resource {
         self.label("/Status/State") == "Absent"
     }
 
-    /// The truth value at a JSON pointer.
+    /// The boolean at a JSON pointer.
     pub(super) fn flag(&self, pointer: &str) -> Result<Option<bool>, HardwareError> {
         self.at(pointer, "true or false", Value::as_bool)
     }
 
-    /// Where the resource is that the property at a JSON pointer links to.
+    /// The path that the property at a JSON pointer links to.
     pub(super) fn link(&self, pointer: &str) -> Result<Option<&str>, HardwareError> {
         self.text(&format!("{pointer}/@odata.id"))
     }
 
-    /// Where the resources are that the array at a JSON pointer links to.
+    /// The paths that the array at a JSON pointer links to.
     pub(super) fn links(&self, pointer: &str) -> Result<Vec<String>, HardwareError> {
         let count = self.array(pointer)?.map_or(0, <[_]>::len);
         let mut links = Vec::with_capacity(count);
@@ -81,7 +79,7 @@ impl Resource {
         self.at(pointer, "a list", |value| value.as_array().map(Vec::as_slice))
     }
 
-    /// A property that must be there.
+    /// Fails if a required property is missing.
     pub(super) fn required<T>(
         &self,
         pointer: &str,
@@ -112,7 +110,7 @@ impl Resource {
     }
 }
 
-/// A pointer as a person writes it.
+/// A JSON pointer in dotted form, for messages.
 fn name(pointer: &str) -> String {
     pointer.trim_start_matches('/').replace('/', ".")
 }

@@ -17,9 +17,9 @@ use super::answer::{Answer, Request};
 use super::json;
 use super::memory::Memory;
 use super::resource::Resource;
-use super::session::{AUTH_TOKEN, Pass, Sessions};
+use super::session::{AUTH_TOKEN, Auth, Sessions};
 use crate::error::NO_ANSWER;
-use crate::{Entitled, Exchange, HardwareError, Scope};
+use crate::{Exchange, FenceCheck, HardwareError, Scope};
 
 /// Largest answer that is read; the largest resources of real BMCs have some hundred kilobytes.
 const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -161,7 +161,7 @@ impl Service {
     pub(super) async fn delete(
         &self,
         path: &str,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<Answer, HardwareError> {
         self.send(Method::DELETE, path, Content::default(), Some(entitled)).await
     }
@@ -172,7 +172,7 @@ impl Service {
         path: &str,
         content_type: &str,
         (size_bytes, body): (u64, Body),
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<Answer, HardwareError> {
         let request = self.request(&Method::POST, path);
         let message = self.message(&request, &Method::POST, path, &self.pass().await?.pass)?;
@@ -186,7 +186,7 @@ impl Service {
         &self,
         path: &str,
         body: &Value,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<Answer, HardwareError> {
         let content = Content { body: Some(body), if_match: None };
         self.send(Method::POST, path, content, Some(entitled)).await
@@ -198,7 +198,7 @@ impl Service {
         &self,
         resource: &Resource,
         body: &Value,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<Answer, HardwareError> {
         let given = resource.etag.as_deref();
         let strong = given.and_then(|etag| etag.strip_prefix("W/"));
@@ -223,7 +223,7 @@ impl Service {
         method: Method,
         path: &str,
         content: Content<'_>,
-        entitled: Option<Entitled<'_>>,
+        entitled: Option<FenceCheck<'_>>,
     ) -> Result<Answer, HardwareError> {
         self.check_login_pause(&self.request(&method, path))?;
         let mut pass = self.pass().await?;
@@ -240,7 +240,7 @@ impl Service {
                 return Box::pin(self.judge(path, answer, &pass.pass)).await;
             }
             self.forget(&pass.pass);
-            if !matches!(pass.pass, Pass::Token(_)) {
+            if !matches!(pass.pass, Auth::Token(_)) {
                 return Err(self.login_rejection(&answer));
             }
             if !pass.is_old {
@@ -259,7 +259,7 @@ impl Service {
         method: &Method,
         path: &str,
         mut content: Content<'_>,
-        pass: &Pass,
+        pass: &Auth,
     ) -> Result<Answer, HardwareError> {
         let mut method = method.clone();
         let mut path = path.to_owned();
@@ -297,7 +297,7 @@ impl Service {
         method: &Method,
         path: &str,
         Content { body, if_match }: Content<'_>,
-        pass: &Pass,
+        pass: &Auth,
     ) -> Result<Answer, HardwareError> {
         let request = self.request(method, path);
         let mut message = self.message(&request, method, path, pass)?;
@@ -346,7 +346,7 @@ impl Service {
         request: &Request,
         method: &Method,
         path: &str,
-        pass: &Pass,
+        pass: &Auth,
     ) -> Result<RequestBuilder, HardwareError> {
         let url = self.origin.join(path).ok().filter(|url| url.origin() == self.origin.origin());
         let url = url.ok_or_else(|| request.failed("the path leads to another server", false))?;
@@ -356,11 +356,11 @@ impl Service {
             .header(ACCEPT, "application/json")
             .header(ODATA_VERSION, "4.0");
         Ok(match (pass, &self.login) {
-            (Pass::Token(token), _) => message.header(AUTH_TOKEN, token),
-            (Pass::Basic, Some(login)) => {
+            (Auth::Token(token), _) => message.header(AUTH_TOKEN, token),
+            (Auth::Basic, Some(login)) => {
                 message.basic_auth(&login.username, Some(&login.password))
             }
-            (Pass::Nobody, _) | (Pass::Basic, None) => message,
+            (Auth::Anonymous, _) | (Auth::Basic, None) => message,
         })
     }
 }

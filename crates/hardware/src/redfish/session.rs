@@ -1,5 +1,5 @@
-//! Sessions (DSP0266 13.3): opened once, used by every machine object and conductor task for as long as the BMC keeps
-//! them.
+//! Sessions (DSP0266 13.3): opened once, used by every machine object and conductor task for as
+//! long as the BMC keeps them.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -11,39 +11,39 @@ use reqwest::header::HeaderName;
 use reqwest::{Method, StatusCode};
 use serde_json::json;
 
-use super::access::{Login, Way};
+use super::access::{AuthType, Login};
 use super::service::{Content, Service, resource};
 use crate::HardwareError;
 
 pub(super) const AUTH_TOKEN: HeaderName = HeaderName::from_static("x-auth-token");
 
-/// Where sessions are when the service root does not say.
-const SESSIONS_USUAL: &str = "/redfish/v1/SessionService/Sessions";
+/// The default path, if the service root has no link.
+const SESSIONS_DEFAULT: &str = "/redfish/v1/SessionService/Sessions";
 
-/// What makes us known to a BMC.
+/// The authentication of a request.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) enum Pass {
-    Nobody,
+pub(super) enum Auth {
+    Anonymous,
     Basic,
     Token(String),
 }
 
-/// A pass to use now.
+/// The authentication to use for the next request.
 pub(super) struct Issued {
-    pub(super) pass: Pass,
-    /// Whether it is from before, so that the BMC may have dropped it since.
+    pub(super) pass: Auth,
+    /// Whether it was cached, so that the BMC may have expired it.
     pub(super) is_old: bool,
 }
 
 type Key = (String, Login);
 
-/// What was agreed with a BMC: a session, or to do without one.
+/// The result of a login: a session token, or the fallback to basic authentication.
 struct Session {
-    pass: Pass,
+    pass: Auth,
     /// The resource whose deletion ends the session.
     path: Option<String>,
     used_at: Instant,
-    /// The BMC. It shares no sessions, so this is no cycle.
+    /// A client that does not share the session table, which avoids a reference cycle.
     service: Service,
 }
 
@@ -77,13 +77,13 @@ impl Sessions {
 }
 
 impl Service {
-    /// The pass for the next request: the one from before, or a new one.
+    /// Returns the cached authentication, or logs in.
     pub(super) async fn pass(&self) -> Result<Issued, HardwareError> {
         let Some(login) = &self.login else {
-            return Ok(Issued { pass: Pass::Nobody, is_old: false });
+            return Ok(Issued { pass: Auth::Anonymous, is_old: false });
         };
-        if login.way == Way::Basic {
-            return Ok(Issued { pass: Pass::Basic, is_old: false });
+        if login.way == AuthType::Basic {
+            return Ok(Issued { pass: Auth::Basic, is_old: false });
         }
         let key = (self.address(), login.clone());
         if let Some(session) = self.sessions.lock().get_mut(&key) {
@@ -107,8 +107,8 @@ impl Service {
         Ok(Issued { pass, is_old })
     }
 
-    /// Drops a pass that is no longer good, unless somebody has a newer one by now.
-    pub(super) fn forget(&self, pass: &Pass) {
+    /// Evicts rejected authentication, unless another request has already replaced it.
+    pub(super) fn forget(&self, pass: &Auth) {
         let Some(login) = &self.login else { return };
         let key = (self.address(), login.clone());
         let mut sessions = self.sessions.lock();
@@ -117,10 +117,11 @@ impl Service {
         }
     }
 
-    async fn log_in(&self, login: &Login) -> Result<(Pass, Option<String>), HardwareError> {
-        let root =
-            self.exchange(&Method::GET, &self.root_path, Content::default(), &Pass::Nobody).await?;
-        let root = self.judge(&self.root_path, root, &Pass::Nobody).await?.accepted()?;
+    async fn log_in(&self, login: &Login) -> Result<(Auth, Option<String>), HardwareError> {
+        let root = self
+            .exchange(&Method::GET, &self.root_path, Content::default(), &Auth::Anonymous)
+            .await?;
+        let root = self.judge(&self.root_path, root, &Auth::Anonymous).await?.accepted()?;
         let root = resource(&self.root_path, root)?;
         // Some BMCs show only part of the root before the login.
         if ["/Systems", "/Managers"].iter().all(|link| root.body.pointer(link).is_some()) {
@@ -129,36 +130,36 @@ impl Service {
         let root = root.body;
         let link = root["Links"]["Sessions"]["@odata.id"].as_str();
         let has_sessions = link.is_some() || root["SessionService"].is_object();
-        if !has_sessions && login.way == Way::Auto {
-            return Ok((Pass::Basic, None));
+        if !has_sessions && login.way == AuthType::Auto {
+            return Ok((Auth::Basic, None));
         }
         let body = json!({"UserName": login.username, "Password": login.password});
         let content = Content { body: Some(&body), if_match: None };
-        let path = link.unwrap_or(SESSIONS_USUAL);
-        let answer = self.exchange(&Method::POST, path, content, &Pass::Nobody).await?;
+        let path = link.unwrap_or(SESSIONS_DEFAULT);
+        let answer = self.exchange(&Method::POST, path, content, &Auth::Anonymous).await?;
         if answer.status.is_success()
             && let Some(token) = &answer.token
         {
             self.memory.lock().history.note_served(path, true);
             let session = answer.json();
             let path = session["@odata.id"].as_str().or(answer.location.as_deref());
-            return Ok((Pass::Token(token.clone()), path.map(str::to_owned)));
+            return Ok((Auth::Token(token.clone()), path.map(str::to_owned)));
         }
         if answer.status == StatusCode::UNAUTHORIZED {
             self.memory.lock().history.session_refusal = None;
             return Err(self.login_rejection(&answer));
         }
         // Any other refusal, such as for a full table of sessions, need not keep us out.
-        if login.way == Way::Auto {
+        if login.way == AuthType::Auto {
             let history = &mut self.memory.lock().history;
             let is_transient = answer.refusal().is_retryable();
             if !(is_transient && history.refuses_basic) {
                 history.session_refusal =
                     is_transient.then(|| format!("{}: {}", answer.status, answer.words()));
-                return Ok((Pass::Basic, None));
+                return Ok((Auth::Basic, None));
             }
         }
-        let answer = self.judge(path, answer, &Pass::Nobody).await?.accepted()?;
+        let answer = self.judge(path, answer, &Auth::Anonymous).await?.accepted()?;
         Err(answer.request.failed(format!("{} without X-Auth-Token", answer.status), false))
     }
 }

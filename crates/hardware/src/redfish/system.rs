@@ -1,4 +1,4 @@
-//! Finding the machine among what a BMC serves, and reading its identity.
+//! Finds the machine among a BMC's systems, and reads its identity.
 
 use serde_json::Value;
 
@@ -8,8 +8,8 @@ use super::{Machine, boot, firmware, power};
 use crate::profile::{Names, Profile};
 use crate::{BootStatus, HardwareError, Scope, SystemInfo};
 
-/// Where the systems are when the service root does not say.
-const SYSTEMS_USUAL: &str = "/redfish/v1/Systems";
+/// The default path, if the service root has no link.
+const SYSTEMS_DEFAULT: &str = "/redfish/v1/Systems";
 
 impl Machine {
     pub(super) async fn read_system_info(&self) -> Result<SystemInfo, HardwareError> {
@@ -75,12 +75,13 @@ impl Machine {
 
     async fn listed_systems(&self) -> Result<(Request, Vec<String>), HardwareError> {
         let root = self.service.root().await?;
-        let systems = self.service.get(root.link("/Systems")?.unwrap_or(SYSTEMS_USUAL)).await?;
+        let systems = self.service.get(root.link("/Systems")?.unwrap_or(SYSTEMS_DEFAULT)).await?;
         self.service.memory.lock().history.note_served(&systems.path, true);
         Ok((systems.request.clone(), self.service.member_paths(systems).await?))
     }
 
-    /// The paths of the BMC's machines. A GPU baseboard is listed as a system, but has no boot device and is left out.
+    /// The paths of the BMC's machines. A GPU baseboard is listed as a system, but has no boot
+    /// device and is left out.
     ///
     /// # Errors
     /// [`HardwareError::Bmc`].
@@ -100,7 +101,8 @@ impl Machine {
         Ok(if bootable.is_empty() { paths } else { bootable })
     }
 
-    /// The machine's `ComputerSystem`: the one that `redfish_system_id` names, or the only one that can boot.
+    /// The machine's `ComputerSystem`: the one that `redfish_system_id` names, or the only one that
+    /// can boot.
     pub(super) async fn system(&self) -> Result<Resource, HardwareError> {
         let only = self.service.memory.lock().layout.current().only_system.clone();
         let path =

@@ -1,4 +1,4 @@
-//! Whose certificates are taken: `redfish_verify_ca`.
+//! Certificate verification: `redfish_verify_ca`.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use crate::HardwareError;
 use crate::driver_info::wrong;
 
-/// Largest file of certificates; all of Mozilla's authorities are a fifth of it.
+/// Size limit of a CA file: five times the size of Mozilla's bundle.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// `redfish_verify_ca`.
@@ -17,26 +17,26 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 pub(super) enum Trust {
     /// The system's authorities.
     System,
-    /// Anybody.
-    Anybody,
+    /// No verification.
+    Unverified,
     /// Only the certificate with this SHA-256 digest.
     Pinned(Fingerprint),
     /// The certificates in this file, as read: the file may be replaced while we run.
-    These { path: PathBuf, pem: Vec<u8> },
+    CaFile { path: PathBuf, pem: Vec<u8> },
 }
 
 impl Trust {
     pub(super) fn read(info: &Map<String, Value>) -> Result<Self, HardwareError> {
         let value = match info.get("redfish_verify_ca") {
             None | Some(Value::Null | Value::Bool(true)) => return Ok(Self::System),
-            Some(Value::Bool(false)) => return Ok(Self::Anybody),
+            Some(Value::Bool(false)) => return Ok(Self::Unverified),
             Some(value) => value,
         };
         let words = value.as_str().unwrap_or_default();
-        // The words that Ironic takes for truth values.
+        // The strings that Ironic accepts as booleans.
         match words.to_ascii_lowercase().as_str() {
             "true" | "t" | "yes" | "y" | "on" | "1" => Ok(Self::System),
-            "false" | "f" | "no" | "n" | "off" | "0" => Ok(Self::Anybody),
+            "false" | "f" | "no" | "n" | "off" | "0" => Ok(Self::Unverified),
             lower if lower.starts_with("sha256:") => match lower["sha256:".len()..].parse() {
                 Ok(fingerprint) => Ok(Self::Pinned(fingerprint)),
                 Err(_) => Err(wrong(
@@ -48,7 +48,7 @@ impl Trust {
             _ if words.starts_with('/') => {
                 let path = PathBuf::from(words);
                 let pem = contents(&path)?;
-                Ok(Self::These { path, pem })
+                Ok(Self::CaFile { path, pem })
             }
             _ => {
                 let reason = "is not one of true, false, sha256:FINGERPRINT and the absolute path of a PEM file";
@@ -60,7 +60,7 @@ impl Trust {
 
 fn contents(path: &Path) -> Result<Vec<u8>, HardwareError> {
     let failed = |source| HardwareError::Io { action: "read", path: path.to_owned(), source };
-    // A pipe would be waited for without end.
+    // Opening a pipe could block indefinitely.
     if !std::fs::metadata(path).map_err(failed)?.is_file() {
         let reason = "is not a file";
         return Err(wrong("redfish_verify_ca", &path.to_string_lossy().into(), reason));
@@ -78,16 +78,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whose_certificates_are_trusted() {
+    fn parses_verify_ca() {
         let home = tempfile::tempdir().unwrap();
         let file = home.path().join("ca.pem");
         std::fs::write(&file, "pem").unwrap();
         let of =
             |value: Value| Trust::read(json!({"redfish_verify_ca": value}).as_object().unwrap());
         assert!(of(json!("True")).is_ok_and(|trust| trust == Trust::System));
-        assert!(of(json!(false)).is_ok_and(|trust| trust == Trust::Anybody));
+        assert!(of(json!(false)).is_ok_and(|trust| trust == Trust::Unverified));
         let trust = of(json!(file.to_str())).unwrap();
-        assert!(trust == Trust::These { path: file, pem: b"pem".to_vec() });
+        assert!(trust == Trust::CaFile { path: file, pem: b"pem".to_vec() });
         assert!(
             of(json!(home.path().to_str()))
                 .is_err_and(|error| error.to_string().ends_with("not a file"))

@@ -10,7 +10,7 @@ use crate::firmware::SPARE_WORDS;
 use super::flash;
 use super::resource::{Resource, same_path};
 use super::service::Service;
-use crate::{Entitled, FirmwareFile, HardwareError, StagedTask, Update};
+use crate::{FenceCheck, FirmwareFile, HardwareError, StagedTask, Update};
 
 const SIMPLE_UPDATE: &str = "#UpdateService.SimpleUpdate";
 
@@ -115,7 +115,7 @@ pub(super) async fn fetch(
     service: &Service,
     component: &str,
     url: &str,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<Update, HardwareError> {
     let Methods { updates, fetch, upload } = Methods::read(service).await?;
     let protocol = protocol_of(url);
@@ -168,7 +168,7 @@ pub(super) async fn upload(
     service: &Service,
     component: &str,
     file: FirmwareFile,
-    entitled: Entitled<'_>,
+    entitled: FenceCheck<'_>,
 ) -> Result<Option<StagedTask>, HardwareError> {
     let Methods { updates, upload, .. } = Methods::read(service).await?;
     let (path, is_multipart) = updates.required("/MultipartHttpPushUri", upload, false)?;

@@ -15,7 +15,7 @@ use super::storage::{self, Storage};
 use super::{Machine, dell, task};
 use crate::profile::Profile;
 use crate::raid::{self, Controller, Placement};
-use crate::{Disk, Entitled, HardwareError, StagedTask, StorageListing, Volume, WantedVolume};
+use crate::{Disk, FenceCheck, HardwareError, StagedTask, StorageListing, Volume, WantedVolume};
 
 /// A task that has not started after this time waits for a restart of the machine.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -89,7 +89,7 @@ impl Raid<'_> {
         &self,
         wanted: &[WantedVolume],
         kept: &[(String, Disk)],
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<Vec<StagedTask>, HardwareError> {
         self.wait_until_ready(entitled).await?;
         let (mut controllers, collections) = self.controllers().await?;
@@ -125,7 +125,7 @@ impl Raid<'_> {
     async fn convert(
         &self,
         placements: &[&Placement<'_>],
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<Option<StagedTask>, HardwareError> {
         let drives = placements.iter().flat_map(|it| &it.drives).filter(|it| it.needs_conversion);
         let mut ids: Vec<_> = drives.map(|drive| drive.disk.id.as_str()).collect();
@@ -143,7 +143,7 @@ impl Raid<'_> {
         collection: &Resource,
         placement: &Placement<'_>,
         default_name: &str,
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<Answer, HardwareError> {
         let times = collection
             .texts("/@Redfish.OperationApplyTimeSupport/SupportedValues")?
@@ -180,7 +180,7 @@ impl Raid<'_> {
     pub(super) async fn delete(
         &self,
         keep: &[String],
-        entitled: Entitled<'_>,
+        entitled: FenceCheck<'_>,
     ) -> Result<Vec<StagedTask>, HardwareError> {
         self.wait_until_ready(entitled).await?;
         let mut staged = Vec::new();
@@ -205,7 +205,7 @@ impl Raid<'_> {
         task::finish_or_stage(self.service, answer, START_TIMEOUT).await
     }
 
-    async fn wait_until_ready(&self, entitled: Entitled<'_>) -> Result<(), HardwareError> {
+    async fn wait_until_ready(&self, entitled: FenceCheck<'_>) -> Result<(), HardwareError> {
         if self.profile.has_dell_jobs {
             dell::wait_for_real_time(self.service, &self.system, entitled).await?;
         }

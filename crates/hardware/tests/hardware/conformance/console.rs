@@ -14,14 +14,14 @@ use super::ipmi::Peer;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Reads as much as is expected, and holds it against that.
-pub(crate) async fn hears(mut from: impl AsyncRead + Unpin, expected: &str) {
+/// Asserts that the next bytes are `expected`.
+pub(crate) async fn assert_reads(mut from: impl AsyncRead + Unpin, expected: &str) {
     let mut heard = vec![0; expected.len()];
     timeout(LIMIT, from.read_exact(&mut heard)).await.expect(expected).unwrap();
     assert_eq!(String::from_utf8_lossy(&heard), expected);
 }
 
-/// Leaves a console, and waits until the machine's side has let go.
+/// Closes a console, and waits until the BMC has released it.
 pub(crate) async fn end(SerialConsole { line, end }: SerialConsole) {
     drop(line);
     timeout(LIMIT, end).await.unwrap().unwrap().unwrap();
@@ -35,29 +35,29 @@ fn serial_port(peer: &Peer) -> TcpStream {
 }
 
 #[tokio::test]
-async fn one_at_a_time_is_at_a_serial_port_and_nothing_typed_is_lost_on_ipmitool() {
+async fn console_is_exclusive_and_forwards_all_input() {
     let peer = Peer::start();
     let machine = peer.ready().await;
     let mut serial_port = serial_port(&peer);
     let mut first = machine.serial_console(false).await.unwrap();
     serial_port.write_all(b"login: ").await.unwrap();
-    hears(&mut first.line, "login: ").await;
+    assert_reads(&mut first.line, "login: ").await;
     first.line.write_all(b"~.\r~?~~").await.unwrap();
-    hears(&mut serial_port, "~.\r~?~~").await;
+    assert_reads(&mut serial_port, "~.\r~?~~").await;
 
     let refused = machine.serial_console(false).await.unwrap_err();
     assert!(!refused.is_retryable());
     assert!(refused.to_string().contains("another program has it open"), "{refused}");
     let mut second = machine.serial_console(true).await.unwrap();
     serial_port.write_all(b"again").await.unwrap();
-    hears(&mut second.line, "again").await;
+    assert_reads(&mut second.line, "again").await;
     end(first).await;
     end(second).await;
-    // Nobody has to take over from who has left.
+    // A closed console needs no takeover.
     end(machine.serial_console(false).await.unwrap()).await;
 }
 
-/// A BMC that serves Redfish, with what its system tells of a serial console.
+/// A Redfish BMC whose system has this `SerialConsole`.
 fn redfish(told: Value) -> RedfishBmc {
     rustls::crypto::ring::default_provider().install_default().ok();
     let bmc = RedfishSimulator::start(1).unwrap().bmcs()[0].clone();
@@ -66,7 +66,7 @@ fn redfish(told: Value) -> RedfishBmc {
 }
 
 #[tokio::test]
-async fn redfish_says_where_the_console_is() {
+async fn finds_console_through_redfish() {
     let peer = Peer::start();
     peer.ready().await;
     let mut serial_port = serial_port(&peer);
@@ -83,7 +83,7 @@ async fn redfish_says_where_the_console_is() {
     let told = json!({"IPMI": {"ServiceEnabled": true, "Port": port}, "SSH": {"Port": 22}});
     let mut console = open(told, true).await.unwrap();
     serial_port.write_all(b"login: ").await.unwrap();
-    hears(&mut console.line, "login: ").await;
+    assert_reads(&mut console.line, "login: ").await;
     end(console).await;
     for (told, offered) in [
         (

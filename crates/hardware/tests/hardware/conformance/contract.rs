@@ -1,11 +1,11 @@
-//! What every hardware type must do.
+//! The contract tests that every hardware type must pass.
 
 use bessemer_hardware::{Bmc, BootDevice, FirmwareChange, Indicator, unclaimed};
 use futures::FutureExt;
 use tokio::sync::Notify;
 
-/// Holds a machine against the contract. `boots` says what the machine would boot, and does not ask our code.
-/// `ramdisk` is what it boots the deploy ramdisk from.
+/// Checks power and boot device handling. `boots` reads the boot device independently of the
+/// driver. `ramdisk` is the device for the deploy ramdisk.
 pub(crate) async fn holds(bmc: &dyn Bmc, ramdisk: BootDevice, boots: impl AsyncFn() -> BootDevice) {
     for device in [ramdisk, BootDevice::Disk] {
         for _ in 0..2 {
@@ -17,17 +17,17 @@ pub(crate) async fn holds(bmc: &dyn Bmc, ramdisk: BootDevice, boots: impl AsyncF
             assert_eq!(boots().await, device);
             assert!(!bmc.is_on().await.unwrap(), "to set the boot device is not to switch on");
         }
-        without_the_right(bmc, Order::PowerOn).await;
+        without_claim(bmc, Order::PowerOn).await;
         assert!(!bmc.is_on().await.unwrap());
         for _ in 0..2 {
             bmc.power_on(&unclaimed).await.unwrap();
             assert!(bmc.is_on().await.unwrap());
         }
-        without_the_right(bmc, Order::PowerOff).await;
-        without_the_right(bmc, Order::ShutDown).await;
-        without_the_right(bmc, Order::InjectNmi).await;
+        without_claim(bmc, Order::PowerOff).await;
+        without_claim(bmc, Order::ShutDown).await;
+        without_claim(bmc, Order::InjectNmi).await;
         assert!(bmc.is_on().await.unwrap());
-        // Neither simulator knows it; what a BMC cannot do, it refuses for good.
+        // Neither simulator supports NMIs, and an unsupported operation must fail permanently.
         if let Err(error) = bmc.inject_nmi(&unclaimed).await {
             assert!(!error.is_retryable(), "{error}");
         }
@@ -39,13 +39,13 @@ pub(crate) async fn holds(bmc: &dyn Bmc, ramdisk: BootDevice, boots: impl AsyncF
         assert!(!error.is_retryable(), "{error}");
     }
     bmc.power_off(&unclaimed).await.unwrap();
-    without_the_right(bmc, Order::Boot(ramdisk)).await;
+    without_claim(bmc, Order::Boot(ramdisk)).await;
     assert_eq!(boots().await, BootDevice::Disk);
-    tells_of_its_firmware(bmc).await;
+    reports_firmware(bmc).await;
 }
 
-/// What cannot be changed is refused for good, and what was is told.
-async fn tells_of_its_firmware(bmc: &dyn Bmc) {
+/// An unsupported change must fail permanently, and a successful one must be reported.
+async fn reports_firmware(bmc: &dyn Bmc) {
     let before = bmc.firmware().await.unwrap();
     for wanted in [true, true, false] {
         match bmc.change_firmware(FirmwareChange::SecureBoot(wanted), &unclaimed).await {
@@ -58,8 +58,8 @@ async fn tells_of_its_firmware(bmc: &dyn Bmc) {
     }
 }
 
-/// Holds a machine with virtual media against its part of the contract. `boots` says which ISO the machine would boot, if
-/// any, and what is beside it, and does not ask our code.
+/// Checks booting from ISOs. `boots` reads the boot ISO and the config drive independently of the
+/// driver.
 pub(crate) async fn boots_isos(
     bmc: &dyn Bmc,
     isos: [&str; 2],
@@ -79,11 +79,11 @@ pub(crate) async fn boots_isos(
     }
     bmc.set_boot_device(BootDevice::Disk, &unclaimed).await.unwrap();
     assert_eq!(boots().await, None);
-    without_the_right(bmc, Order::BootIso(isos[0])).await;
+    without_claim(bmc, Order::BootIso(isos[0])).await;
     assert_eq!(boots().await, None);
 }
 
-/// Holds a machine with virtual media against the rest of its part. `holds` says what is in its CD drive, and does not ask our code.
+/// Checks inserting and ejecting media. `holds` reads the CD drive independently of the driver.
 pub(crate) async fn takes_cds(
     bmc: &dyn Bmc,
     images: [&str; 2],
@@ -97,22 +97,23 @@ pub(crate) async fn takes_cds(
         }
     }
     assert!(bmc.is_on().await.unwrap());
-    without_the_right(bmc, Order::Detach).await;
+    without_claim(bmc, Order::Detach).await;
     assert_eq!(holds().await.as_deref(), Some(images[0]));
     bmc.power_off(&unclaimed).await.unwrap();
     bmc.set_boot_device(BootDevice::Disk, &unclaimed).await.unwrap();
     assert_eq!(holds().await, None);
 }
 
-/// Holds a machine's light against the contract. `is_seen` says whether it is lit or blinks, and does not ask our code.
-pub(crate) async fn is_found(bmc: &dyn Bmc, is_seen: impl AsyncFn() -> bool) {
+/// Checks the identification LED. `is_seen` reads whether it is lit or blinking, independently of
+/// the driver.
+pub(crate) async fn sets_indicator(bmc: &dyn Bmc, is_seen: impl AsyncFn() -> bool) {
     for indicator in [Indicator::Blinking, Indicator::Off, Indicator::Lit, Indicator::Off] {
         for _ in 0..2 {
             bmc.set_indicator(indicator, &unclaimed).await.unwrap();
             assert_eq!(is_seen().await, indicator != Indicator::Off, "{indicator:?}");
         }
     }
-    without_the_right(bmc, Order::Light).await;
+    without_claim(bmc, Order::Light).await;
     assert!(!is_seen().await);
 }
 
@@ -127,9 +128,8 @@ enum Order<'a> {
     Boot(BootDevice),
 }
 
-/// Gives an order whose claim is lost: it must ask for its right, and wait for it. Dropped then, it must have changed
-/// nothing.
-async fn without_the_right(bmc: &dyn Bmc, order: Order<'_>) {
+/// Runs an operation under a lost claim. It must block on the fence check, and change nothing.
+async fn without_claim(bmc: &dyn Bmc, order: Order<'_>) {
     let asked = Notify::new();
     let refuse = || {
         asked.notify_one();

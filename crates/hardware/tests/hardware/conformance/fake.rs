@@ -7,11 +7,11 @@ use bessemer_hardware::{Bmc, BootDevice, unclaimed};
 use futures::FutureExt;
 use serde_json::json;
 
-use super::console::{end, hears};
+use super::console::{assert_reads, end};
 use super::contract;
 
 #[tokio::test]
-async fn fake_machines_hold_the_contract() {
+async fn fake_driver_meets_contract() {
     let home = tempfile::tempdir().unwrap();
     let agent = |_, _| std::future::pending().boxed();
     let fake = Fake {
@@ -43,11 +43,11 @@ async fn fake_machines_hold_the_contract() {
     let file = |name| std::fs::read_to_string(home.path().join("m1").join(name)).unwrap();
     contract::takes_cds(&machine, isos, async || Some(file("cd")).filter(|it| !it.is_empty()))
         .await;
-    contract::is_found(&machine, async || file("indicator") != "Off").await;
+    contract::sets_indicator(&machine, async || file("indicator") != "Off").await;
     machine.set_boot_iso(isos[0], None, true, &unclaimed).await.unwrap();
     let mut serial = machine.serial_console(false).await.unwrap();
     machine.power_on(&unclaimed).await.unwrap();
-    hears(&mut serial.line, "booted from http://images/a.iso\r\n").await;
+    assert_reads(&mut serial.line, "booted from http://images/a.iso\r\n").await;
     end(serial).await;
     let console = std::fs::read_to_string(home.path().join("m1/console.log")).unwrap();
     assert!(console.ends_with("booted from http://images/a.iso\n"), "{console}");

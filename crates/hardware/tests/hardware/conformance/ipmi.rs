@@ -17,7 +17,7 @@ const START_LIMIT: Duration = Duration::from_secs(120);
 const ONCE_BY_PXE: BootDevice =
     BootDevice::Network { protocol: NetworkProtocol::Pxe, lasting: false };
 
-/// A chassis that remembers. What runs on it shuts down at once when it is asked to.
+/// A chassis script that stores its state in files, and shuts down immediately on request.
 const CHASSIS: &str = r#"#!/bin/sh
 cd "$(dirname "$0")"
 case "$2" in
@@ -51,7 +51,7 @@ impl Peer {
         ipmi.machine(info.as_object().unwrap()).unwrap()
     }
 
-    /// A machine once it answers.
+    /// Waits until the BMC responds, and returns its machine.
     pub(crate) async fn ready(&self) -> Machine {
         let machine = self.machine(json!({}));
         wait_for(
@@ -71,7 +71,7 @@ impl Peer {
 }
 
 #[tokio::test]
-async fn ipmi_machines_hold_the_contract() {
+async fn ipmi_driver_meets_contract() {
     let peer = Peer::start();
     let machine = peer.ready().await;
     contract::holds(&machine, ONCE_BY_PXE, async || {
@@ -86,15 +86,15 @@ async fn ipmi_machines_hold_the_contract() {
 }
 
 #[tokio::test]
-async fn ipmi_machines_are_found() {
+async fn sets_indicator_over_ipmi() {
     let peer = Peer::start();
-    // For how many seconds, and whether without an end.
+    // The interval in seconds, and the flag for an indefinite one.
     let told = || fs::read_to_string(peer.home.path().join("identify")).unwrap();
-    contract::is_found(&peer.ready().await, async || told().trim() != "0 0").await;
+    contract::sets_indicator(&peer.ready().await, async || told().trim() != "0 0").await;
 }
 
 #[tokio::test]
-async fn what_ipmi_does_not_have_is_a_final_error() {
+async fn unsupported_ipmi_operation_fails_permanently() {
     let peer = Peer::start();
     let machine = peer.machine(json!({}));
     let http = BootDevice::Network { protocol: NetworkProtocol::UefiHttp, lasting: false };
@@ -132,11 +132,11 @@ async fn ipmi_errors_name_bmc_request_and_answer() {
 }
 
 #[tokio::test]
-async fn a_chassis_that_does_not_obey_is_an_error_and_ipmitool_is_not_left_behind() {
+async fn ignored_power_request_fails_and_leaks_no_ipmitool() {
     let home = tempfile::tempdir().unwrap();
     let pid_file = home.path().join("pid");
     let program = home.path().join("ipmitool");
-    // Says what it was called with by hanging, as one whose BMC swallows every packet.
+    // Records its PID and hangs, like `ipmitool` with a BMC that drops every packet.
     let script = format!(
         "#!/bin/sh\necho $$ > {0}.new\nmv {0}.new {0}\nexec sleep 1000\n",
         pid_file.display()
@@ -162,7 +162,7 @@ async fn a_chassis_that_does_not_obey_is_an_error_and_ipmitool_is_not_left_behin
 }
 
 #[test]
-fn a_wrong_driver_info_names_key_and_value() {
+fn invalid_driver_info_names_key_and_value() {
     let ipmi = Ipmi { program: PathBuf::from("ipmitool") };
     for (info, expected) in [
         (json!({}), "driver_info.ipmi_address is missing"),
@@ -185,7 +185,7 @@ fn a_wrong_driver_info_names_key_and_value() {
 }
 
 #[tokio::test]
-async fn a_host_without_ipmitool_says_which_package_has_it() {
+async fn missing_ipmitool_error_names_package() {
     let ipmi = Ipmi { program: PathBuf::from("/nonexistent/ipmitool") };
     let info = json!({"ipmi_address": "10.0.0.1"});
     let machine = ipmi.machine(info.as_object().unwrap()).unwrap();
@@ -194,7 +194,8 @@ async fn a_host_without_ipmitool_says_which_package_has_it() {
     assert!(error.to_string().contains("it is in the package of the same name"));
 }
 
-/// The simulator does not keep the mode's bit, so a script stands in for `ipmitool`. It logs its arguments, and keeps the flags.
+/// The simulator does not keep the mode's bit, so a script stands in for `ipmitool`. It logs its
+/// arguments, and keeps the flags.
 #[tokio::test]
 async fn requests_state_the_boot_mode_and_the_bridge() {
     let home = tempfile::tempdir().unwrap();

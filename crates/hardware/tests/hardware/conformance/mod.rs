@@ -1,5 +1,5 @@
-//! Every hardware type against the contract of `Bmc`: simulated machines, BMCs that others wrote for Redfish
-//! (sushy-tools) and for IPMI (OpenIPMI's `ipmi_sim`).
+//! Tests every hardware type against the contract of `Bmc`, with simulated machines and third-party
+//! BMCs: sushy-tools for Redfish, and OpenIPMI's `ipmi_sim`.
 
 mod console;
 mod contract;

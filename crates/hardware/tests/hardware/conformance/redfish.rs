@@ -33,7 +33,8 @@ impl Emulator {
         Self::start_with("http", "")
     }
 
-    /// Over TLS, with the certificate that it made for itself, as BMCs come: for no name, and an authority.
+    /// Serves TLS with a typical factory certificate: self-signed, marked as a CA, and without a
+    /// matching name.
     fn start_with_own_certificate(home: &Path) -> Self {
         run(
             Command::new("openssl")
@@ -88,7 +89,7 @@ impl Emulator {
         Redfish::default().machine(info.as_object().unwrap()).unwrap()
     }
 
-    /// A machine once it answers.
+    /// Waits until the BMC responds, and returns its machine.
     async fn ready(&self, change: Value) -> Machine {
         let machine = self.machine(change);
         wait_for("answer of the emulator", START_LIMIT, async || {
@@ -106,7 +107,7 @@ impl Emulator {
         serde_json::from_slice(&answer).unwrap()
     }
 
-    /// What the machine would boot: the ramdisk when it is in the drive that is to be booted from.
+    /// The effective boot device. It is the ramdisk if the boot drive holds `iso`.
     async fn boots(&self, iso: &str) -> BootDevice {
         let system = self.shows(SYSTEM).await;
         let drive = self.shows(&format!("{SYSTEM}/VirtualMedia/Cd")).await;
@@ -132,14 +133,14 @@ async fn iso() -> String {
     url
 }
 
-/// TLS is not used here, but the HTTP client wants to know its library.
+/// The HTTP client needs a crypto provider even without TLS.
 fn install_tls_provider() {
-    // Installed already by another test of this process is as good.
+    // Another test of this process may have installed it already.
     rustls::crypto::ring::default_provider().install_default().ok();
 }
 
 #[tokio::test]
-async fn redfish_machines_hold_the_contract() {
+async fn redfish_driver_meets_contract() {
     install_tls_provider();
     let emulator = Emulator::start();
     let iso = iso().await;
@@ -148,7 +149,7 @@ async fn redfish_machines_hold_the_contract() {
 }
 
 #[tokio::test]
-async fn redfish_machines_that_boot_from_the_network_hold_the_contract() {
+async fn redfish_driver_meets_contract_with_network_boot() {
     install_tls_provider();
     let emulator = Emulator::start();
     let machine = emulator.ready(json!({})).await;
@@ -177,7 +178,7 @@ async fn redfish_machines_run_from_isos() {
             (drive["Inserted"] == true).then(|| drive["Image"].as_str().unwrap().to_owned())
         };
         let (cd, stick) = (medium("Cd").await, medium("Floppy").await);
-        // What is not booted is out, and so is what was beside it.
+        // Unless the CD is booted, both the ISO and the config drive are ejected.
         assert!(is_cd || (cd.is_none() && stick.is_none()), "{boot} {cd:?} {stick:?}");
         cd.map(|cd| (cd, stick))
     })
@@ -185,7 +186,7 @@ async fn redfish_machines_run_from_isos() {
 }
 
 #[tokio::test]
-async fn redfish_machines_take_cds_and_are_found() {
+async fn sets_virtual_media_and_indicator_over_redfish() {
     install_tls_provider();
     let emulator = Emulator::start();
     let machine = emulator.ready(json!({})).await;
@@ -195,12 +196,14 @@ async fn redfish_machines_take_cds_and_are_found() {
         (drive["Inserted"] == true).then(|| drive["Image"].as_str().unwrap().to_owned())
     })
     .await;
-    contract::is_found(&machine, async || emulator.shows(SYSTEM).await["IndicatorLED"] != "Off")
-        .await;
+    contract::sets_indicator(&machine, async || {
+        emulator.shows(SYSTEM).await["IndicatorLED"] != "Off"
+    })
+    .await;
 }
 
 #[tokio::test]
-async fn an_iso_that_is_not_there_is_a_final_error_in_the_emulators_words() {
+async fn missing_iso_fails_permanently_with_bmc_message() {
     install_tls_provider();
     let emulator = Emulator::start();
     let iso = format!("{}-not", iso().await);
@@ -221,7 +224,7 @@ async fn an_iso_that_is_not_there_is_a_final_error_in_the_emulators_words() {
 }
 
 #[tokio::test]
-async fn a_wrong_password_is_a_final_error() {
+async fn wrong_password_fails_permanently() {
     install_tls_provider();
     let emulator = Emulator::start();
     emulator.ready(json!({})).await;
@@ -233,7 +236,7 @@ async fn a_wrong_password_is_a_final_error() {
 }
 
 #[tokio::test]
-async fn a_bmcs_own_certificate_is_taken_from_a_file_and_no_other() {
+async fn trusts_only_self_signed_certificate_from_file() {
     install_tls_provider();
     let (home, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let emulator = Emulator::start_with_own_certificate(home.path());

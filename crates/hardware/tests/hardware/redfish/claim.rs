@@ -1,4 +1,4 @@
-//! A claim that is lost in the middle of an operation: nothing more is sent that changes anything.
+//! Once a claim is lost during an operation, no further mutating request is sent.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -11,8 +11,8 @@ use tokio::sync::Notify;
 use super::server::{CD, Server};
 
 #[tokio::test]
-async fn each_request_that_changes_something_asks_for_the_right_to() {
-    // To eject, to insert, to set the override.
+async fn checks_fence_before_each_mutating_request() {
+    // Eject, insert, and set the override.
     const REQUESTS: usize = 3;
     for granted in 0..REQUESTS {
         let server = Server::start();
@@ -34,7 +34,7 @@ async fn each_request_that_changes_something_asks_for_the_right_to() {
             () = refused.notified() => {}
         }
         assert_eq!(server.orders().len(), granted);
-        // Whoever has the claim now begins anew, and gets there.
+        // The new holder of the claim starts over, and succeeds.
         machine.set_boot_device(BootDevice::Ramdisk, &unclaimed).await.unwrap();
     }
 }

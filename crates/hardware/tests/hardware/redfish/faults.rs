@@ -1,5 +1,5 @@
-//! What goes wrong with BMCs: each fault leads to success in another attempt, or to an error that names the BMC, the
-//! request and the answer.
+//! BMC faults. Each leads to a successful retry, or to an error that names the BMC, the request and
+//! the response.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::time;
 
-use super::server::{CD, ISO, SYSTEM, Server, persist, refusal};
+use super::server::{CD, ISO, SYSTEM, Server, refusal, retry};
 
 const RESET: &str = "POST /redfish/v1/Systems/1/Actions/ComputerSystem.Reset";
 
@@ -18,14 +18,14 @@ fn login() -> Value {
 }
 
 #[tokio::test]
-async fn a_bmc_that_is_busy_is_asked_again() {
+async fn retries_busy_bmc() {
     let server = Server::start();
     server.fail("GET /redfish/v1/Systems/1", 500, "");
     server.fail(RESET, 503, &refusal("the BMC is starting"));
     server.fail(RESET, 429, "");
     server.fail(RESET, 409, &refusal("another operation is running"));
     let machine = server.machine();
-    let (done, passing) = persist(async || machine.power_on(&unclaimed).await).await;
+    let (done, passing) = retry(async || machine.power_on(&unclaimed).await).await;
     done.unwrap();
     let bmc = &server.address;
     assert_eq!(
@@ -49,7 +49,7 @@ async fn every_request_of_a_boot_may_fail_once() {
     }
     let machine = server.machine();
     let (done, passing) =
-        persist(async || machine.set_boot_device(BootDevice::Ramdisk, &unclaimed).await).await;
+        retry(async || machine.set_boot_device(BootDevice::Ramdisk, &unclaimed).await).await;
     done.unwrap();
     assert_eq!(passing.len(), 5, "{passing:?}");
     assert_eq!(server.shows(CD, "/Image"), ISO);
@@ -57,9 +57,9 @@ async fn every_request_of_a_boot_may_fail_once() {
 }
 
 #[tokio::test]
-async fn a_refused_order_that_is_moot_is_a_success() {
+async fn ignores_refusal_if_state_is_reached() {
     let server = Server::start();
-    // Somebody presses the button between our look and our order.
+    // The power button is pressed between the read and the request.
     server.fail(RESET, 400, &refusal("the system is on already"));
     let machine = server.machine();
     let race = || -> futures::future::BoxFuture<'_, ()> {
@@ -74,7 +74,7 @@ async fn a_refused_order_that_is_moot_is_a_success() {
 }
 
 #[tokio::test]
-async fn a_machine_that_hangs_on_its_way_off_is_switched_off() {
+async fn forces_off_hung_shutdown() {
     let server = Server::start();
     server.bend(SYSTEM, "/PowerState", json!("PoweringOff"));
     server.machine().power_off(&unclaimed).await.unwrap();
@@ -94,7 +94,7 @@ async fn speed_up_clock() {
 }
 
 #[tokio::test]
-async fn a_power_supply_that_is_stuck_is_an_error_although_the_bmc_took_the_order() {
+async fn fails_if_accepted_power_change_has_no_effect() {
     let server = Server::start();
     server.service().is_stuck = true;
     // The clock also runs fast while a request is under way.
@@ -111,7 +111,7 @@ async fn a_power_supply_that_is_stuck_is_an_error_although_the_bmc_took_the_orde
 }
 
 #[tokio::test]
-async fn what_is_missing_may_come_and_what_is_wrong_stays() {
+async fn retries_missing_values_but_not_invalid_ones() {
     let server = Server::start();
     let machine = server.machine();
     let bmc = server.address.clone();
@@ -154,7 +154,7 @@ async fn what_is_missing_may_come_and_what_is_wrong_stays() {
 }
 
 #[tokio::test]
-async fn a_bmc_that_is_gone_may_come_back() {
+async fn unreachable_bmc_is_retryable() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     drop(listener);
@@ -169,7 +169,7 @@ async fn a_bmc_that_is_gone_may_come_back() {
 }
 
 #[tokio::test]
-async fn a_session_is_used_again_and_renewed_when_the_bmc_has_lost_it() {
+async fn reuses_session_and_renews_lost_one() {
     let server = Server::start();
     server.service().has_login = true;
     let redfish = Redfish::default();
@@ -183,7 +183,7 @@ async fn a_session_is_used_again_and_renewed_when_the_bmc_has_lost_it() {
 }
 
 #[tokio::test]
-async fn without_sessions_there_is_basic_authentication_unless_forbidden() {
+async fn falls_back_to_basic_auth_unless_forbidden() {
     let server = Server::start();
     server.service().has_login = true;
     let sessions = "POST /redfish/v1/SessionService/Sessions";
@@ -207,7 +207,7 @@ async fn without_sessions_there_is_basic_authentication_unless_forbidden() {
 }
 
 #[tokio::test]
-async fn a_wrong_password_is_tried_once_and_shown_never() {
+async fn tries_wrong_password_once_and_masks_it() {
     let server = Server::start();
     server.service().has_login = true;
     let info = json!({"redfish_username": "admin", "redfish_password": "hunter2"});
@@ -224,7 +224,7 @@ async fn a_wrong_password_is_tried_once_and_shown_never() {
 }
 
 #[tokio::test]
-async fn a_bmc_that_repeats_the_isos_token_does_not_spread_it() {
+async fn masks_iso_token_echoed_by_bmc() {
     let server = Server::start();
     server.fail("POST", 400, &refusal(&format!("cannot fetch {ISO}")));
     let machine = server.machine();
@@ -235,7 +235,7 @@ async fn a_bmc_that_repeats_the_isos_token_does_not_spread_it() {
 }
 
 #[tokio::test]
-async fn an_iso_that_nobody_named_is_missing_by_name() {
+async fn reports_missing_deploy_iso() {
     let server = Server::start();
     let machine = server.machine_with(&Redfish::default(), json!({}));
     let error = machine.set_boot_device(BootDevice::Ramdisk, &unclaimed).await.unwrap_err();
@@ -243,7 +243,7 @@ async fn an_iso_that_nobody_named_is_missing_by_name() {
     let expected = "driver_info.deploy_iso is missing, and the conductor's configuration has neither ramdisk_dir in [http] nor deploy_iso in [redfish]";
     assert_eq!(error.to_string(), expected);
     assert!(server.orders().is_empty());
-    // The node's own comes before the conductor's.
+    // The node's ISO overrides the conductor's.
     let redfish = Redfish::new(Some("http://images.example/site.iso".to_owned()));
     let machine = server.machine_with(&redfish, json!({"deploy_iso": ISO}));
     machine.set_boot_device(BootDevice::Ramdisk, &unclaimed).await.unwrap();
@@ -251,7 +251,7 @@ async fn an_iso_that_nobody_named_is_missing_by_name() {
 }
 
 #[tokio::test]
-async fn a_token_does_not_follow_to_another_server() {
+async fn never_sends_token_to_another_server() {
     let other = Server::start();
     let server = Server::start();
     server.service().has_login = true;
@@ -270,25 +270,25 @@ async fn a_token_does_not_follow_to_another_server() {
 }
 
 #[tokio::test]
-async fn a_session_that_is_lost_as_soon_as_it_is_opened_is_opened_again() {
+async fn reopens_immediately_lost_session() {
     let server = Server::start();
     server.service().has_login = true;
     for _attempt in 0..2 {
         server.fail("GET /redfish/v1/Systems", 401, "");
     }
     let machine = server.machine_with(&Redfish::new(None), login());
-    let (on, passing) = persist(async || machine.is_on().await).await;
+    let (on, passing) = retry(async || machine.is_on().await).await;
     assert!(!on.unwrap());
     let [lost] = passing.as_slice() else { panic!("{passing:?}") };
     assert!(lost.ends_with("401 Unauthorized, to a session that was just opened"), "{lost}");
 }
 
 #[tokio::test]
-async fn a_drive_that_was_filled_meanwhile_has_the_iso_or_is_emptied_in_another_attempt() {
+async fn handles_concurrently_inserted_medium() {
     for (image, expected) in [(ISO, None), ("http://elsewhere/other.iso", Some("another medium"))] {
         let server = Server::start();
         let machine = server.machine();
-        // An order before this one shows its effect between our look and our order.
+        // An earlier request takes effect between the read and this request.
         let race = || -> futures::future::BoxFuture<'_, ()> {
             server.bend(CD, "/Image", json!(image));
             server.bend(CD, "/Inserted", json!(true));

@@ -4,7 +4,7 @@ use bessemer_hardware::{Bmc, Firmware, FirmwareChange, unclaimed};
 use bessemer_testkit::redfish::BIOS;
 use serde_json::{Map, Value, json};
 
-use super::server::{SYSTEM, Server, persist};
+use super::server::{SYSTEM, Server, retry};
 
 const LOOK: &str = "GET /redfish/v1/TaskService/Tasks/1";
 
@@ -27,7 +27,7 @@ async fn change(server: &Server, change: FirmwareChange<'_>) -> Result<(), Strin
 }
 
 #[tokio::test]
-async fn what_a_bmc_does_not_have_is_left_out_and_secrets_too() {
+async fn omits_missing_resources_and_secrets() {
     let server = Server::start();
     assert_eq!(server.machine().firmware().await.unwrap(), Firmware::default());
     server.has_firmware();
@@ -39,7 +39,7 @@ async fn what_a_bmc_does_not_have_is_left_out_and_secrets_too() {
 }
 
 #[tokio::test]
-async fn bios_and_bmc_are_told_by_ironics_names() {
+async fn reports_bios_and_bmc_under_ironic_names() {
     let server = Server::start();
     server.bend(SYSTEM, "/BiosVersion", json!("U30"));
     server.bend("/redfish/v1/Managers/1", "/FirmwareVersion", json!("2.1"));
@@ -70,10 +70,10 @@ async fn settings_wait_for_the_next_start() {
 }
 
 #[tokio::test]
-async fn an_update_is_followed_to_its_end_whatever_the_bmc_does_meanwhile() {
+async fn follows_update_across_bmc_faults() {
     let server = server();
     let of = |url| FirmwareChange::Update { component: "BIOS", url };
-    // It restarts itself in the middle.
+    // The BMC restarts during the update.
     server.fail(LOOK, 503, "");
     server.fail(LOOK, 200, r#"{"TaskState": "Interrupted"}"#);
     change(&server, of("http://mirror/1.1")).await.unwrap();
@@ -88,14 +88,14 @@ async fn an_update_is_followed_to_its_end_whatever_the_bmc_does_meanwhile() {
     server.fail(LOOK, 200, r#"{"TaskState": "Completed", "TaskStatus": "Critical"}"#);
     let refused = change(&server, of("http://mirror/1.2")).await.unwrap_err();
     assert!(refused.ends_with("the task ended as Completed, but Critical"), "{refused}");
-    // What is for no part that the BMC names says itself what it is for.
+    // For an unknown component, the image determines the target.
     let order = FirmwareChange::Update { component: "bmc", url: "http://mirror/2.0" };
     change(&server, order).await.unwrap();
     assert!(!server.orders().last().unwrap().contains("Targets"));
 }
 
 #[tokio::test]
-async fn what_cannot_be_changed_is_refused_by_name() {
+async fn rejects_unsupported_change_by_name() {
     let server = Server::start();
     let settings = Map::new();
     let cases = [
@@ -114,7 +114,7 @@ async fn what_cannot_be_changed_is_refused_by_name() {
     server.fail("PATCH", 503, "");
     let machine = server.machine();
     let order = FirmwareChange::SecureBoot(true);
-    let (done, passing) = persist(async || machine.change_firmware(order, &unclaimed).await).await;
+    let (done, passing) = retry(async || machine.change_firmware(order, &unclaimed).await).await;
     done.unwrap();
     assert_eq!(passing.len(), 1);
 }

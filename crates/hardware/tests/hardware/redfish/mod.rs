@@ -1,4 +1,5 @@
-//! Hardware type `redfish` against BMCs of many shapes, and against faults that sushy-tools does not have.
+//! Hardware type `redfish` against BMCs of many shapes, and against faults that sushy-tools does
+//! not have.
 
 mod boot_mode;
 mod claim;

@@ -4,7 +4,7 @@ use bessemer_hardware::redfish::Redfish;
 use bessemer_hardware::{Bmc, BootDevice, unclaimed};
 use serde_json::json;
 
-use super::server::{CD, ISO, SYSTEM, Server, persist, refusal};
+use super::server::{CD, ISO, SYSTEM, Server, refusal, retry};
 
 const READ_SYSTEM: &str = "GET /redfish/v1/Systems/1";
 
@@ -14,7 +14,7 @@ async fn missing_resource_is_retried_if_it_was_served_before() {
     let machine = server.machine();
     machine.is_on().await.unwrap();
     server.fail(READ_SYSTEM, 404, "<html>Not Found</html>");
-    let (done, retried) = persist(async || machine.is_on().await).await;
+    let (done, retried) = retry(async || machine.is_on().await).await;
     assert_eq!((done, retried.len()), (Ok(false), 1));
     assert!(retried[0].contains("may be restarting"), "{retried:?}");
 }

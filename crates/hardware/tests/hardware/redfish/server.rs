@@ -1,4 +1,4 @@
-//! A BMC of testkit's as the hardware type `redfish` sees it.
+//! Connects the `redfish` driver to testkit's simulator.
 
 use std::ops::Deref;
 
@@ -22,7 +22,7 @@ impl Deref for Server {
 }
 
 impl Server {
-    /// A service with one machine that is off, as most vendors have it.
+    /// A typical service with one machine, which is off.
     pub(crate) fn start() -> Self {
         // Another test of this process may have installed it already.
         rustls::crypto::ring::default_provider().install_default().ok();
@@ -40,8 +40,8 @@ impl Server {
     }
 }
 
-/// Repeats an operation as a conductor does, and returns the errors on the way to its success or final error.
-pub(crate) async fn persist<T>(
+/// Retries an operation as a conductor does. Returns its result and the transient errors before it.
+pub(crate) async fn retry<T>(
     mut attempt: impl AsyncFnMut() -> Result<T, HardwareError>,
 ) -> (Result<T, String>, Vec<String>) {
     let mut passing = Vec::new();

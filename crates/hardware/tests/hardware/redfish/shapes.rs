@@ -1,4 +1,4 @@
-//! What vendors make of the schemas.
+//! Vendors' variations of the schemas.
 
 use bessemer_hardware::redfish::Redfish;
 use bessemer_hardware::{Bmc, BootDevice, NetworkProtocol, unclaimed};
@@ -22,7 +22,7 @@ fn boot_patches(server: &Server) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn a_usual_machine_boots_the_ramdisk_once_and_the_disk_from_then_on() {
+async fn boots_ramdisk_once_and_disk_persistently() {
     let server = Server::start();
     boot(&server, BootDevice::Ramdisk).await;
     assert_eq!(server.shows(CD, "/Image"), ISO);
@@ -36,7 +36,7 @@ async fn a_usual_machine_boots_the_ramdisk_once_and_the_disk_from_then_on() {
 }
 
 #[tokio::test]
-async fn an_iso_is_booted_once_or_from_then_on() {
+async fn boots_iso_once_or_persistently() {
     for (lasting, expected) in [(false, "Once"), (true, "Continuous")] {
         let server = Server::start();
         server.machine().set_boot_iso(ISO, None, lasting, &unclaimed).await.unwrap();
@@ -46,7 +46,7 @@ async fn an_iso_is_booted_once_or_from_then_on() {
 }
 
 #[tokio::test]
-async fn a_machine_boots_from_the_network_with_nothing_in_its_drives() {
+async fn ejects_media_for_network_boot() {
     let network = |protocol, lasting| BootDevice::Network { protocol, lasting };
     let server = Server::start();
     boot(&server, BootDevice::Ramdisk).await;
@@ -72,7 +72,7 @@ async fn a_machine_boots_from_the_network_with_nothing_in_its_drives() {
 }
 
 #[tokio::test]
-async fn media_may_be_the_managers_and_drives_be_slow() {
+async fn supports_manager_media_and_slow_drives() {
     let server = Server::start();
     let cd = "/redfish/v1/Managers/1/VirtualMedia/2";
     server.take(Shape::MediaOfManager);
@@ -83,7 +83,7 @@ async fn media_may_be_the_managers_and_drives_be_slow() {
 }
 
 #[tokio::test]
-async fn another_medium_goes_first_and_the_right_one_stays() {
+async fn ejects_other_medium_and_keeps_matching_one() {
     let server = Server::start();
     server.bend(CD, "/Image", json!("http://elsewhere/other.iso"));
     server.bend(CD, "/Inserted", json!(true));
@@ -96,7 +96,7 @@ async fn another_medium_goes_first_and_the_right_one_stays() {
 }
 
 #[tokio::test]
-async fn a_machine_without_a_drive_for_cds_says_so_and_boots_its_disk() {
+async fn reports_missing_cd_drive_and_boots_disk() {
     let server = Server::start();
     server.bend(CD, "/MediaTypes", json!(["USBStick"]));
     let machine = server.machine();
@@ -111,7 +111,7 @@ async fn a_machine_without_a_drive_for_cds_says_so_and_boots_its_disk() {
 }
 
 #[tokio::test]
-async fn parameters_of_an_insertion_are_the_ones_that_the_bmc_wants() {
+async fn adapts_insert_parameters_to_bmc() {
     let server = Server::start();
     server.service().insert_needs = vec!["TransferProtocolType", "TransferMethod"];
     server.service().insert_refuses = vec!["WriteProtected", "Inserted"];
@@ -125,7 +125,7 @@ async fn parameters_of_an_insertion_are_the_ones_that_the_bmc_wants() {
 }
 
 #[tokio::test]
-async fn a_drive_without_actions_is_patched() {
+async fn patches_drive_without_actions() {
     let server = Server::start();
     server.take(Shape::PatchedDrive);
     boot(&server, BootDevice::Ramdisk).await;
@@ -135,7 +135,7 @@ async fn a_drive_without_actions_is_patched() {
 }
 
 #[tokio::test]
-async fn supermicro_has_its_cd_on_usb_and_wants_all_settings_each_time() {
+async fn uses_usb_cd_and_full_boot_request_on_supermicro() {
     let server = Server::start();
     server.take(Shape::Supermicro);
     boot(&server, BootDevice::Ramdisk).await;
@@ -147,7 +147,7 @@ async fn supermicro_has_its_cd_on_usb_and_wants_all_settings_each_time() {
 }
 
 #[tokio::test]
-async fn etags_are_sent_back_in_the_form_that_the_bmc_takes() {
+async fn sends_etags_in_accepted_form() {
     for (given, wanted) in [
         (Some("\"7\""), "\"7\""),
         (Some("W/\"7\""), "W/\"7\""),
@@ -163,7 +163,7 @@ async fn etags_are_sent_back_in_the_form_that_the_bmc_takes() {
 }
 
 #[tokio::test]
-async fn changes_for_the_next_boot_go_where_the_bmc_takes_them() {
+async fn sends_boot_changes_to_settings_resource() {
     let server = Server::start();
     let settings = "/redfish/v1/Systems/1/Settings";
     server.bend(settings, "/Boot", json!({"BootSourceOverrideTarget": "None"}));
@@ -175,7 +175,7 @@ async fn changes_for_the_next_boot_go_where_the_bmc_takes_them() {
 }
 
 #[tokio::test]
-async fn a_bmc_that_knows_no_continuous_override_boots_the_disk_once() {
+async fn falls_back_to_one_time_disk_override() {
     let server = Server::start();
     // With and without the boot mode.
     for _ in 0..2 {
@@ -186,7 +186,7 @@ async fn a_bmc_that_knows_no_continuous_override_boots_the_disk_once() {
 }
 
 #[tokio::test]
-async fn the_kind_of_reset_is_one_that_the_bmc_allows() {
+async fn chooses_allowed_reset_type() {
     const ALLOWED: &str = "/Actions/#ComputerSystem.Reset/ResetType@Redfish.AllowableValues";
     let server = Server::start();
     server.bend(SYSTEM, ALLOWED, json!(["ForceOn", "PushPowerButton"]));
@@ -198,14 +198,14 @@ async fn the_kind_of_reset_is_one_that_the_bmc_allows() {
         server.address
     );
     assert_eq!(error.to_string(), expected);
-    // One that does not say is taken at its word.
+    // A BMC that lists no reset types is assumed to allow all.
     server.bend(SYSTEM, ALLOWED, Value::Null);
     server.machine().power_off(&unclaimed).await.unwrap();
     assert_eq!(server.shows(SYSTEM, "/PowerState"), "Off");
 }
 
 #[tokio::test]
-async fn of_several_systems_one_must_be_named() {
+async fn requires_system_id_with_several_systems() {
     let server = Server::start();
     let link = |path: &str| json!({"@odata.id": path});
     server.bend(
