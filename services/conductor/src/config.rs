@@ -1,4 +1,4 @@
-//! What a conductor is told at start.
+//! The conductor's configuration.
 
 use std::net::SocketAddr;
 use std::num::{NonZeroU32, NonZeroUsize};
@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The conductor's name, unique and stable across restarts. It determines the position on the hash ring.
+    /// The conductor's name, unique and stable across restarts. It determines the position on the
+    /// hash ring.
     pub id: String,
     /// The conductor manages only nodes of this group.
     #[serde(default)]
@@ -26,7 +27,8 @@ pub struct Config {
     /// Listen address for agent sessions.
     #[serde(default = "default_listen")]
     pub listen: SocketAddr,
-    /// URL at which agents and members reach `listen`, such as `http://10.0.1.1:6386`. If unset, the bound address.
+    /// URL at which agents and members reach `listen`, such as `http://10.0.1.1:6386`. If unset,
+    /// the bound address.
     pub advertised_address: Option<String>,
     /// Event publishing to NATS JetStream; off if unset.
     pub nats: Option<NatsConfig>,
@@ -38,8 +40,8 @@ pub struct Config {
     /// Hardware type `ipmi`, which every conductor has.
     #[serde(default)]
     pub ipmi: IpmiConfig,
-    /// HTTP server for BMCs, firmware and installers. Required for `anaconda`, and for `ramdisk` deployments with a kernel
-    /// or config drive.
+    /// HTTP server for BMCs, firmware and installers. Required for `anaconda`, and for `ramdisk`
+    /// deployments with a kernel or config drive.
     pub http: Option<HttpConfig>,
     /// Deploy interface `ansible`; its deployments fail if unset.
     pub ansible: Option<AnsibleConfig>,
@@ -86,7 +88,8 @@ pub struct Config {
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct NatsConfig {
-    /// Server URL, such as `nats://127.0.0.1:4222`. Separate the servers of one NATS cluster with commas.
+    /// Server URL, such as `nats://127.0.0.1:4222`. Separate the servers of one NATS cluster with
+    /// commas.
     pub url: String,
     /// Number of JetStream replicas; requires as many NATS servers.
     #[serde(default = "default_replicas")]
@@ -118,7 +121,7 @@ pub struct NatsConfig {
 }
 
 impl NatsConfig {
-    /// One server, or several told apart by commas, in the clear and as nobody.
+    /// A configuration without TLS or authentication, for one URL or several separated by commas.
     #[must_use]
     pub fn new(url: String) -> Self {
         Self {
@@ -153,8 +156,8 @@ pub struct FakeConfig {
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RedfishConfig {
-    /// URL at which BMCs reach the deploy ISO, for nodes without `driver_info.deploy_iso`. If unset, the ISO in
-    /// `http.ramdisk_dir`.
+    /// URL at which BMCs reach the deploy ISO, for nodes without `driver_info.deploy_iso`. If
+    /// unset, the ISO in `http.ramdisk_dir`.
     pub deploy_iso: Option<String>,
     /// The timeout for a connection and its TLS handshake.
     pub connect_timeout_seconds: NonZeroU32,
@@ -203,7 +206,7 @@ impl Default for IpmiConfig {
     }
 }
 
-/// Leave to read images, for deployments only.
+/// Signed image URLs, which grant read access for a deployment.
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedUrlsConfig {
@@ -217,16 +220,20 @@ pub struct SignedUrlsConfig {
 pub struct HttpConfig {
     /// The address to listen on.
     pub listen: SocketAddr,
-    /// URL at which BMCs reach `listen`, such as `http://10.0.1.1:6387`. If unset, the bound address.
+    /// URL at which BMCs reach `listen`, such as `http://10.0.1.1:6387`. If unset, the bound
+    /// address.
     pub advertised_url: Option<String>,
-    /// Serve plain HTTP although the conductor has certificates, or on a non-loopback address without them; few BMCs trust
-    /// a private CA. Config drive URLs cannot be guessed, but they can be intercepted.
+    /// Serve plain HTTP although the conductor has certificates, or on a non-loopback address
+    /// without them; few BMCs trust a private CA. Config drive URLs cannot be guessed, but they can
+    /// be intercepted.
     #[serde(default)]
     pub insecure: bool,
-    /// Output directory of `deploy/ramdisk/build`, with the kernel and ramdisk for network boot, and the ISO.
+    /// Output directory of `deploy/ramdisk/build`, with the kernel and ramdisk for network boot,
+    /// and the ISO.
     #[serde(default)]
     pub ramdisk_dir: Option<PathBuf>,
-    /// The members' URLs as machines reach them, for a ramdisk that was built without any. Default: `api_urls`.
+    /// The members' URLs as machines reach them, for a ramdisk that was built without any. Default:
+    /// `api_urls`.
     #[serde(default)]
     pub ramdisk_api_urls: Option<Vec<String>>,
     /// Serves the same files by HTTPS too, for BMCs that require it.
@@ -242,13 +249,14 @@ pub struct HttpsConfig {
     pub listen: SocketAddr,
     /// The URL at which BMCs reach it; the bound address when unset.
     pub advertised_url: Option<String>,
-    /// The certificate chain as PEM. Without it, a self-signed certificate is generated at each start.
+    /// The certificate chain as PEM. Without it, a self-signed certificate is generated at each
+    /// start.
     pub certificate_file: Option<PathBuf>,
     /// The certificate's private key as PEM.
     pub key_file: Option<PathBuf>,
 }
 
-/// Inspections.
+/// Processing of inspection results.
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct InspectionConfig {
@@ -296,7 +304,7 @@ pub struct AnsibleConfig {
     pub config_file: Option<PathBuf>,
 }
 
-/// Programs that find out whether deployed machines are well.
+/// Commands that check the health of deployed machines.
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct HealthChecksConfig {
@@ -304,7 +312,7 @@ pub struct HealthChecksConfig {
     pub commands_dir: PathBuf,
 }
 
-/// How much a conductor does at once. What is asked for beyond that waits in line.
+/// Concurrency limits. Further work is queued.
 #[derive(Debug, Clone, Copy, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Concurrency {
@@ -315,7 +323,8 @@ pub struct Concurrency {
 }
 
 impl Default for Concurrency {
-    /// Ironic's `max_concurrent_deploy` and `max_concurrent_clean`, which count for all of its conductors together.
+    /// Ironic's `max_concurrent_deploy` and `max_concurrent_clean`, which count for all of its
+    /// conductors together.
     fn default() -> Self {
         Self { deploys: nonzero(250), cleans: nonzero(50) }
     }
@@ -356,7 +365,8 @@ impl AgentLimits {
     }
 }
 
-/// Keeping the agent running after inspection, cleaning and staging, so that the next operation needs no boot.
+/// Keeping the agent running after inspection, cleaning and staging, so that the next operation
+/// needs no boot.
 #[derive(Debug, Clone, Copy, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct FastTrackConfig {
@@ -372,7 +382,7 @@ impl Default for FastTrackConfig {
     }
 }
 
-/// Looks at the power of nodes at rest. Ironic's names are those of its options in `[conductor]`.
+/// Power state polling of idle nodes. The names in parentheses are Ironic's `[conductor]` options.
 #[derive(Debug, Clone, Copy, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PowerSyncConfig {
@@ -381,7 +391,8 @@ pub struct PowerSyncConfig {
     pub interval_seconds: u32,
     /// Maximum concurrent BMC requests (`sync_power_state_workers`).
     pub at_once: NonZeroUsize,
-    /// Consecutive failures after which a node is put into maintenance (`power_state_sync_max_retries`).
+    /// Consecutive failures after which a node is put into maintenance
+    /// (`power_state_sync_max_retries`).
     pub tries: NonZeroU32,
     /// Maximum interval for a node whose BMC does not answer, if longer than `interval_seconds`
     /// (`power_failure_recovery_interval`).
@@ -391,8 +402,8 @@ pub struct PowerSyncConfig {
 }
 
 impl Default for PowerSyncConfig {
-    /// Ironic's, but that it asks 8 at once, which takes longer than the interval for a thousand slow BMCs, and that it switches
-    /// back.
+    /// Ironic's defaults, with two exceptions. Its 8 workers cannot poll a thousand slow BMCs
+    /// within the interval, and it reverts external power changes.
     fn default() -> Self {
         Self {
             interval_seconds: 120,

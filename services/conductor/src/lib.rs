@@ -1,8 +1,9 @@
-//! The conductor: claims nodes, runs the steps that their state asks for, and publishes their events.
+//! The conductor: claims nodes, runs the steps that their state requires, and publishes their
+//! events.
 //!
-//! It holds nothing that must not be lost. It follows its share of the state, does what [`bessemer_domain::queries::effects`] says
-//! must be happening for the nodes that the ring gives it, and reports with commands. Another conductor that takes over
-//! computes the same effects from the same state.
+//! It holds no durable state. It replicates its share of the cluster's state, performs the
+//! [`bessemer_domain::queries::effects`] of the nodes that the ring assigns to it, and reports with
+//! commands. A conductor that takes over computes the same effects from the same state.
 //!
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
 //! release; programs should use `bessemer-client` and `bessemer-proto`.

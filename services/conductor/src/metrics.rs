@@ -1,4 +1,4 @@
-//! What this conductor tells monitoring. The list for operators is `docs/reference/metrics.md`.
+//! The conductor's metrics, documented in `docs/reference/metrics.md`.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,7 +18,7 @@ type Labels<const N: usize> = [(&'static str, String); N];
 /// Counts and gauges. Clones share them.
 #[derive(Debug, Clone)]
 pub(crate) struct Metrics {
-    /// This conductor, as history names it.
+    /// This conductor's actor name in events.
     actor: String,
     steps: Family<Labels<2>, Counter>,
     step_seconds: Family<Labels<1>, Histogram, fn() -> Histogram>,
@@ -28,7 +28,7 @@ pub(crate) struct Metrics {
     publication_lag: Gauge<f64, AtomicU64>,
     power_looks: Family<Labels<1>, Counter>,
     power_sync_lag: Gauge<f64, AtomicU64>,
-    /// Since when there has been something to publish.
+    /// The time at which the publication backlog last became non-empty.
     behind_since: Arc<Mutex<Option<Instant>>>,
     published_at: Arc<Mutex<Option<Instant>>>,
 }
@@ -37,7 +37,7 @@ fn power_outcome(outcome: &str) -> Labels<1> {
     [("outcome", outcome.to_owned())]
 }
 
-/// From an order to a BMC to the erasing of a large disk.
+/// The buckets range from one BMC request to the erasure of a large disk.
 fn step_histogram() -> Histogram {
     Histogram::new(exponential_buckets(0.1, 3.0, 12))
 }
@@ -45,7 +45,7 @@ fn step_histogram() -> Histogram {
 impl Metrics {
     pub(crate) fn new(conductor: &ConductorId) -> Self {
         let power_looks = Family::<Labels<1>, Counter>::default();
-        // Zero looks in vain is worth telling.
+        // Export both series even while they are zero.
         for outcome in ["answered", "failed"] {
             drop(power_looks.get_or_create(&power_outcome(outcome)));
         }
@@ -97,7 +97,7 @@ impl Metrics {
         self.publication_lag.set(behind_for.unwrap_or_default().as_secs_f64());
     }
 
-    /// Counts the end of a step that this conductor reported, once it is history; `state` holds it.
+    /// Counts a committed step result that this conductor reported. `state` must include the event.
     pub(crate) fn note(&self, state: &State, record: &EventRecord) {
         let (index, step, outcome) = match &record.event {
             Event::StepCompleted { index, step, .. } => (*index, step, "completed"),
@@ -114,13 +114,13 @@ impl Metrics {
         }
     }
 
-    /// Notes how much work is in progress, and how much waits for its turn.
+    /// Sets the gauges of running and queued work.
     pub(crate) fn work(&self, running: usize, waiting: usize) {
         self.running.set(i64::try_from(running).unwrap_or(i64::MAX));
         self.waiting.set(i64::try_from(waiting).unwrap_or(i64::MAX));
     }
 
-    /// Notes how many subjects have events that are not published yet.
+    /// Sets the number of subjects with unpublished events.
     pub(crate) fn unpublished(&self, subjects: usize) {
         self.unpublished.set(i64::try_from(subjects).unwrap_or(i64::MAX));
         let mut since = self.behind_since.lock().unwrap_or_else(PoisonError::into_inner);
@@ -139,18 +139,18 @@ impl Metrics {
         published_at.map_or(behind_for, |at| at.elapsed().min(behind_for))
     }
 
-    /// Counts a look at a node's power.
-    pub(crate) fn power_look(&self, is_answered: bool) {
+    /// Counts a power state poll.
+    pub(crate) fn count_power_poll(&self, is_answered: bool) {
         let outcome = if is_answered { "answered" } else { "failed" };
         self.power_looks.get_or_create(&power_outcome(outcome)).inc();
     }
 
-    /// Notes how much longer than its interval the last round of looks took.
+    /// Sets the time by which the last polling round overran its interval.
     pub(crate) fn power_sync_lag(&self, lag: Duration) {
         self.power_sync_lag.set(lag.as_secs_f64());
     }
 
-    /// How many subjects have events that are not published yet, and for how long there have been such.
+    /// The number of subjects with unpublished events, and the backlog's age.
     pub(crate) fn backlog(&self) -> (u64, Option<Duration>) {
         let since = self.behind_since.lock().unwrap_or_else(PoisonError::into_inner);
         let subjects = u64::try_from(self.unpublished.get()).unwrap_or_default();
@@ -158,7 +158,7 @@ impl Metrics {
     }
 }
 
-/// How long an ended step took, from its first beginning.
+/// The duration of a finished step, from its first attempt.
 fn took(state: &State, subject: &Subject, index: usize) -> Option<Duration> {
     let Subject::Node(node) = subject else { return None };
     match &state.node(*node)?.plan.as_ref()?.steps.get(index)?.status {

@@ -1,4 +1,5 @@
-//! Where steps stand: in bytes, or in line. Soft state: it goes to the API with the heartbeat and is gone with the process.
+//! Step progress and queue positions. This is soft state: it is sent with heartbeats, and lost when
+//! the process ends.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,7 +24,7 @@ struct Boards {
 }
 
 impl ProgressBoard {
-    /// Notes where a node's step stands now.
+    /// Updates the progress of a node's step.
     pub(crate) fn note(&self, node: NodeId, progress: Progress) {
         let progress = Progress { at: Some(bessemer_runtime::clock::now().into()), ..progress };
         self.lock().running.insert(node, progress);
@@ -44,7 +45,7 @@ impl ProgressBoard {
         boots.extend(summary.map(|summary| (node, summary)));
     }
 
-    /// Bytes that a node's step has done and received so far; none while it does not tell.
+    /// The bytes that a node's step has processed and received, if it reports progress.
     pub(crate) fn bytes(&self, node: NodeId) -> Option<(u64, u64)> {
         self.lock().running.get(&node).map(|progress| (progress.done_bytes, progress.wire_bytes))
     }
@@ -54,7 +55,7 @@ impl ProgressBoard {
         self.lock().running.remove(&node);
     }
 
-    /// Notes who waits in line now.
+    /// Replaces the positions of queued nodes.
     pub(crate) fn note_waiting(&self, waiting: HashMap<NodeId, Progress>) {
         self.lock().waiting = waiting;
     }

@@ -1,8 +1,8 @@
-//! Agents' sessions: who is connected, what each is doing, and the gRPC service they dial.
+//! Agent sessions, and the gRPC service that agents connect to.
 //!
-//! A session carries at most one task. It ends when the agent is silent, when another agent takes its place, or when
-//! the node is no longer this conductor's, or may not be; the agent then looks up its node again, and its task goes on
-//! meanwhile.
+//! A session carries at most one task. It ends when heartbeats stop, when another agent replaces
+//! it, or when this conductor may have lost the node. The agent then looks up its node again, while
+//! its task continues.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -43,16 +43,17 @@ use crate::traces::step_span;
 /// The version in the greeting of the adapter for ironic-python-agent.
 pub(crate) const PYTHON_AGENT: &str = "ironic-python-agent";
 
-/// How often agents say that they live.
+/// The agents' heartbeat interval.
 const HEARTBEAT: Duration = Duration::from_secs(2);
 
 /// Three heartbeats missed: the connection is dead even if TCP has not noticed.
 const SILENCE_MAX: Duration = Duration::from_secs(6);
 
-/// How long a new session waits for the claim that lets it begin. A conductor that takes over claims within a second.
+/// How long a new session waits for the claim that lets it begin. A conductor that takes over
+/// claims within a second.
 const CLAIM_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Messages to an agent that may wait for the network: a task and its cancellation.
+/// Capacity of the outgoing queue, which holds a task and its cancellation.
 const OUTBOX_MESSAGES: usize = 8;
 
 /// An agent's messages, from the network or from the adapter for ironic-python-agent.
@@ -66,7 +67,7 @@ impl<S: Stream<Item = Result<AgentMessage, Status>> + Send + Unpin + 'static> Me
 /// The latest update of the task that was started last. It closes when the session ends.
 pub(crate) type Updates = watch::Receiver<Option<TaskUpdate>>;
 
-/// What steps need of agents.
+/// The interface through which steps use agents.
 #[tonic::async_trait]
 pub(crate) trait Agents: Send + Sync {
     /// Waits for a session of the agent that is bound to the node.
@@ -89,7 +90,7 @@ pub(crate) struct Sessions {
     pub(super) cluster: Cluster,
     logs: Logs,
     by_node: Arc<Mutex<HashMap<NodeId, Session>>>,
-    /// Counts sessions, and tells waiters that one began.
+    /// Counts sessions, and wakes waiters when one begins.
     arrived: Arc<watch::Sender<u64>>,
     number: Arc<AtomicU64>,
 }
@@ -98,10 +99,10 @@ pub(crate) struct Sessions {
 #[derive(Debug, Clone)]
 pub(crate) struct Session {
     number: u64,
-    /// Where the agent's connection comes from: the machine, as this conductor reaches it.
+    /// The connection's peer address, at which this conductor reaches the machine.
     pub(crate) address: Option<IpAddr>,
     pub(crate) inventory: Inventory,
-    /// What the agent's plug-ins can do.
+    /// The steps that the agent's plug-ins offer.
     pub(crate) steps: Arc<[OfferedStep]>,
     /// Plug-ins that cannot be used, and why.
     pub(crate) plugin_faults: Arc<[String]>,
@@ -157,7 +158,6 @@ impl Sessions {
         Self { cluster, logs, by_node: Arc::default(), arrived, number: Arc::default() }
     }
 
-    /// The node's session now, if it has one.
     pub(crate) fn get(&self, node: NodeId) -> Option<Session> {
         self.lock().get(&node).cloned()
     }
@@ -171,12 +171,12 @@ impl Sessions {
         })
     }
 
-    /// Tells the agent to stop a task; one that is not connected will find out when it is.
+    /// Cancels a task. A disconnected agent learns of that when it reconnects.
     pub(crate) fn cancel(&self, node: NodeId, task_id: String, epoch: Epoch) {
         if let Some(outbox) = self.get(node).and_then(|session| session.outbox.upgrade()) {
             let cancel = CancelTask { task_id, epoch: epoch.0 };
             let message = ConductorMessage { message: Some(ToAgent::CancelTask(cancel)) };
-            // A full outbox means that the agent is not reading; it will be found silent.
+            // A full outbox means that the agent is not reading; its session will time out.
             outbox.try_send(Ok(message)).ok();
         }
     }
@@ -187,14 +187,14 @@ impl Sessions {
     }
 
     fn begin(&self, node: NodeId, session: Session) {
-        // A machine has one agent: the one that came last.
+        // A machine has one agent, so the newest session wins.
         if let Some(replaced) = self.lock().insert(node, session) {
             replaced.end.cancel();
         }
         self.arrived.send_modify(|count| *count += 1);
     }
 
-    /// Ends a session unless another one has taken its place.
+    /// Removes a session unless another one has replaced it.
     fn finish(&self, node: NodeId, number: u64) {
         let mut by_node = self.lock();
         if by_node.get(&node).is_some_and(|session| session.number == number) {
@@ -206,7 +206,8 @@ impl Sessions {
         self.by_node.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The epoch under which the agent may serve, once this conductor holds the node's claim and the token is right.
+    /// Validates the token, waits until this conductor holds the node's claim, and returns its
+    /// epoch.
     async fn admit(&self, hello: &AgentHello, digest: &str) -> Result<(NodeId, Epoch), Status> {
         let node_id: NodeId = hello.node_id.parse().map_err(Failure::Invalid)?;
         let admitted = self.cluster.replica.until(|state| {
@@ -312,7 +313,7 @@ impl Sessions {
         }
     }
 
-    /// Carries one session until it ends.
+    /// Processes a session's messages until it ends.
     async fn carry(
         self,
         node: NodeId,
@@ -397,7 +398,7 @@ impl Agents for Sessions {
     }
 }
 
-/// An agent's inventory, without what members below feature level 5 could not record.
+/// An agent's inventory, without the fields that members below feature level 5 cannot record.
 pub(crate) fn recordable_inventory(
     cluster: &Cluster,
     reported: Option<bessemer_proto::v1::Inventory>,

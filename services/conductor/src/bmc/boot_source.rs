@@ -43,9 +43,9 @@ pub(crate) fn media(
     )
 }
 
-/// Sets the boot device again before a machine that runs from a ramdisk is started. Many BMCs keep it for only one boot, and the
-/// machine would then boot its disk. Any other machine gets its disk, if it might boot the agent
-/// outside of a service network.
+/// Sets the boot device again before a machine that runs from a ramdisk is started. Many BMCs keep
+/// it for only one boot, and the machine would then boot its disk. Any other machine gets its disk,
+/// if it might boot the agent outside of a service network.
 pub(crate) async fn renew_boot_source(
     http_url: Option<&str>,
     bmc: &Bmc<'_>,
@@ -79,7 +79,7 @@ async fn select_disk(node: &Node, bmc: &Bmc<'_>) -> Result<(), BmcError> {
     bmc.boot_installed_system().await
 }
 
-/// What is booted once, in the words of hardware.
+/// Converts a one-time boot device to the driver's type.
 pub(crate) fn once(node: &Node, device: BootOnce) -> BootDevice {
     match device {
         BootOnce::Disk => BootDevice::Disk,

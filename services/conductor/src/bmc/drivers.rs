@@ -19,15 +19,16 @@ use crate::bmc::gate::{Drivers, boot_mode_to_hardware};
 use crate::cluster::epoch::Epoch;
 use crate::config::{Config, RedfishConfig};
 
-/// A session that is unused for this long is of a node that has moved, was deleted or has another password.
+/// A session that is idle this long belongs to a node that has moved, was deleted or has a new
+/// password.
 const SESSION_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// How long a conductor that stops waits for BMCs to end its sessions.
 const LOGOUT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What reaches machines.
+/// The BMC drivers.
 pub(crate) struct HardwareTypes {
-    /// Open the secrets of nodes.
+    /// The keys that unseal node secrets.
     keys: Option<KeyRing>,
     fake: Option<Fake>,
     ipmi: Ipmi,
@@ -35,7 +36,8 @@ pub(crate) struct HardwareTypes {
 }
 
 impl HardwareTypes {
-    /// As configured; `deploy_iso` is for machines that name none, and `runner` starts the agents of `fake` ones.
+    /// `deploy_iso` is the default for nodes that set none. `runner` starts the agents of `fake`
+    /// machines.
     pub(crate) fn new(
         config: &Config,
         deploy_iso: Option<String>,
@@ -78,7 +80,7 @@ impl HardwareTypes {
         }
     }
 
-    /// What nodes may have as `driver` here.
+    /// The `driver` values that this conductor supports.
     pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
         let enabled =
             HardwareType::ALL.iter().filter(|it| **it != HardwareType::Fake || self.fake.is_some());
@@ -128,7 +130,7 @@ impl Drivers for HardwareTypes {
     }
 }
 
-/// The machine's boot mode as it was recorded, else as the node names it.
+/// The recorded boot mode, or else the one in the node's spec.
 fn known_boot_mode(node: &Node) -> Option<BootMode> {
     node.machine.boot_mode.or_else(|| BootRequest::of(&node.spec).ok()?.mode)
 }

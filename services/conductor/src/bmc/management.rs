@@ -16,10 +16,10 @@ use crate::retry;
 
 const SHOW_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Makes the change, again and again until it is done or given up; once at least, however late.
+/// Retries the change until it succeeds or expires. Tries at least once, even after the deadline.
 ///
 /// # Errors
-/// For a person: what was given up, and what the hardware said last.
+/// A message with the failed change and the BMC's last error.
 pub(crate) async fn carry_out(
     gate: &Gate,
     node: NodeId,
@@ -31,15 +31,15 @@ pub(crate) async fn carry_out(
     let deadline = gate.cluster.deadline(request.since, request.until);
     let mut backoff = retry::backoff();
     while let Err(error) = order(gate, node, epoch, &request.change).await {
-        let trouble = format!("could not {}: {}", request.change, masked(&chain(&error)));
+        let last_error = format!("could not {}: {}", request.change, masked(&chain(&error)));
         if !error.is_retryable() || std::time::Instant::now() >= deadline {
-            return Err(trouble);
+            return Err(last_error);
         }
-        tracing::warn!(node.id = %node, error = trouble, "trying again");
+        tracing::warn!(node.id = %node, error = last_error, "trying again");
         backoff.wait().await;
         if !is_pending() {
             error.await_late_change().await;
-            return Err(trouble);
+            return Err(last_error);
         }
     }
     let deadline = Instant::now() + SHOW_TIMEOUT;

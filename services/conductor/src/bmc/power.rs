@@ -37,8 +37,8 @@ fn deadline(control: &PowerControl, node: NodeId, until: Timestamp) -> std::time
     cluster.deadline(since.unwrap_or_default(), until)
 }
 
-/// Changes the power, with retries until `until`. An expired request is not started, unless it powers off a machine that a
-/// plan has left running.
+/// Changes the power, with retries until `until`. An expired request is not started, unless it
+/// powers off a machine that a plan has left running.
 pub(crate) async fn set(
     control: &PowerControl,
     node: NodeId,
@@ -62,24 +62,24 @@ pub(crate) async fn set(
         })
     });
     if is_left_running && was_interrupted && is_on(control, node, epoch).await == Some(false) {
-        // It may have been switched on a moment ago, and its BMC not say so yet.
+        // The BMC may not yet report a recent power-on.
         tokio::time::sleep(BMC_LAG).await;
     }
     let deadline = deadline(control, node, until);
     let is_late = || std::time::Instant::now() >= deadline;
     let mut backoff = retry::backoff();
-    let mut trouble = "no conductor handled it in time".to_owned();
+    let mut last_error = "no conductor handled it in time".to_owned();
     let mut is_due = is_left_running || !is_late() || was_begun(control, node, epoch, target).await;
     while is_due {
         let error = match change_power(control, node, epoch, target, boot_device, until).await {
             Ok(state) => return Ok(state),
             Err(error) => error,
         };
-        trouble = chain(&error);
+        last_error = chain(&error);
         if !error.is_retryable() {
             break;
         }
-        tracing::warn!(node.id = %node, error = trouble, "power not changed; trying again");
+        tracing::warn!(node.id = %node, error = last_error, "power not changed; trying again");
         backoff.wait().await;
         if !is_pending(control, node, until) {
             error.await_late_change().await;
@@ -87,11 +87,11 @@ pub(crate) async fn set(
         }
         is_due = !is_late();
     }
-    Err(format!("power {target} was given up: {trouble}"))
+    Err(format!("power {target} was given up: {last_error}"))
 }
 
-/// Sends an NMI, and never again: it may have come although its answer did not, and a second one would hit the crash dump. That
-/// it is sent is recorded before.
+/// Sends an NMI at most once, and records the attempt first. It may have arrived although the
+/// response was lost, and a second one would interrupt the crash dump.
 pub(crate) async fn inject_nmi(
     control: &PowerControl,
     node: NodeId,
@@ -109,11 +109,11 @@ pub(crate) async fn inject_nmi(
                     writes a crash dump before you ask for another one"
             .to_owned());
     }
-    let given_up = |trouble: &str| format!("power nmi was given up: {trouble}");
+    let given_up = |last_error: &str| format!("power nmi was given up: {last_error}");
     let deadline = deadline(control, node, until);
     let is_late = || std::time::Instant::now() >= deadline;
     let begin = CommandBody::BeginPower { node, epoch: epoch.0, requested_at };
-    // Members that are still to be upgraded do not know it.
+    // Older members do not know this command.
     if !is_late() && level >= begin.feature_level() {
         control
             .gate
@@ -127,15 +127,15 @@ pub(crate) async fn inject_nmi(
     }
     let sent = change_power(control, node, epoch, PowerTarget::Nmi, None, until).await;
     sent.map_err(|error| {
-        // Only its answer may have been lost.
+        // The request may have arrived, and only the response been lost.
         let doubt =
             if error.is_retryable() { "; the machine may still have received it" } else { "" };
         given_up(&format!("{}{doubt}", chain(&error)))
     })
 }
 
-/// Whether a conductor began to change the power and ended before it could say so: the machine is not as recorded, but as it
-/// is first on the way to `target`.
+/// Whether a previous conductor started the power change without recording it: the power differs
+/// from the record, and matches the first transition towards `target`.
 async fn was_begun(
     control: &PowerControl,
     node: NodeId,
@@ -169,7 +169,7 @@ fn runs_from_ramdisk(control: &PowerControl, node: NodeId) -> bool {
     })
 }
 
-/// As the BMC says now, if it does.
+/// `None` if the BMC cannot be read.
 async fn is_on(control: &PowerControl, node: NodeId, epoch: Epoch) -> Option<bool> {
     control.gate.bmc(node, epoch).ok()?.is_on().await.ok()
 }

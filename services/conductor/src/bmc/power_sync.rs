@@ -1,5 +1,6 @@
-//! Keeping the recorded power of this conductor's nodes true. Whom to look at and what is worth a report is
-//! [`bessemer_domain::process::power_sync`]'s; here are the pace and the questions.
+//! Keeps the recorded power state of this conductor's nodes current.
+//! [`bessemer_domain::process::power_sync`] decides which nodes to poll and what to report; this
+//! module does the scheduling and the I/O.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,10 +28,10 @@ use crate::metrics::Metrics;
 /// The most requests of one reading: the service root, a login, and the way to the system.
 const LOOK_REQUESTS: u32 = 5;
 
-/// By how much a round may be late before an operator is told.
+/// A round that overruns by more than this logs a warning.
 const LAG_MAX: Duration = Duration::from_secs(5);
 
-/// What the looks share.
+/// State that all polls share.
 struct Watch {
     gate: Gate,
     rejected_logins: Arc<RejectedLogins>,
@@ -40,7 +41,7 @@ struct Watch {
     force: bool,
 }
 
-/// Looks at every node at rest once in each interval, for ever.
+/// Polls each idle node once per interval.
 pub(crate) async fn run(
     gate: Gate,
     rejected_logins: Arc<RejectedLogins>,
@@ -63,7 +64,7 @@ pub(crate) async fn run(
         let nodes = watch.begin().await;
         let (began, count) = (Instant::now(), nodes.len());
         for (place, node) in nodes.into_iter().enumerate() {
-            // Evenly spread, so that neither this conductor nor the network has it all to do at once.
+            // Spread the polls evenly, to avoid load spikes on the conductor and the network.
             sleep_until(began + interval.mul_f64(place as f64 / count as f64)).await;
             while looks.try_join_next().is_some() {}
             while looks.len() >= at_once.get() {
@@ -86,7 +87,7 @@ impl Watch {
         self.flaps.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The nodes of the next round. Waits for the lease: without it they are another conductor's, or nobody's.
+    /// The nodes of the next round. Waits for the lease, without which this conductor has no nodes.
     async fn begin(&self) -> Vec<NodeId> {
         let mut lease = self.gate.cluster.lease.clone();
         // The sender lives as long as the conductor.
@@ -125,7 +126,7 @@ impl Watch {
                 Err(error) => seen = Err(error.to_string()),
             }
         }
-        self.metrics.power_look(seen.is_ok());
+        self.metrics.count_power_poll(seen.is_ok());
         if let Err(error) = &seen {
             tracing::info!(node.id = %id, error, "cannot read the power state");
         }
@@ -170,7 +171,7 @@ impl Watch {
             seen,
             force: self.force,
         };
-        // The next round sees what is so by then.
+        // The next round reads the state again.
         if let Err(rejection) = cluster.propose(body).await {
             tracing::info!(node.id = %id, %rejection, "the power reading is stale");
         }

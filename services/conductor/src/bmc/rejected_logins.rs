@@ -1,4 +1,5 @@
-//! Keeps background polling from repeating a password that a BMC has rejected, which would lock the account.
+//! Keeps background polling from repeating a password that a BMC has rejected, which would lock the
+//! account.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -20,7 +21,8 @@ type Rejection = (u64, Instant, String);
 pub(crate) struct RejectedLogins(Mutex<HashMap<NodeId, Rejection>>);
 
 impl RejectedLogins {
-    /// Runs `poll`, unless the node's login was rejected recently and the node has not changed since.
+    /// Runs `poll`, unless the node's login was rejected recently and the node has not changed
+    /// since.
     pub(crate) async fn guard<T>(
         &self,
         node: &Node,

@@ -11,7 +11,7 @@ use bessemer_domain::model::survey::{
 use bessemer_hardware::{self as hardware, Volume};
 use serde_json::json;
 
-/// What the BMC shows of the RAID controllers.
+/// The RAID controllers as the BMC reports them.
 #[derive(Debug, Default)]
 pub(crate) struct Storage {
     pub(crate) volumes: Vec<Volume>,
@@ -19,7 +19,7 @@ pub(crate) struct Storage {
     pub(crate) drives: Vec<(String, hardware::Disk)>,
 }
 
-/// What a change of volumes must leave alone. Only [`Storage::protected`] makes one.
+/// The disks that a change of volumes must preserve. Only [`Storage::protected`] constructs this.
 #[derive(Debug)]
 pub(crate) struct Protected {
     volumes: Vec<String>,

@@ -1,4 +1,5 @@
-//! Finds any node of the cluster, for the requests of machines and BMCs, which may reach any conductor.
+//! Finds any node of the cluster, for the requests of machines and BMCs, which may reach any
+//! conductor.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

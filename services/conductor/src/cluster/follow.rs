@@ -1,4 +1,5 @@
-//! Follows the cluster: this conductor's share of the state, then its changes. Older members send the whole state and every event.
+//! Follows the cluster: this conductor's share of the state, then its changes. Older members send
+//! the whole state and every event.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,28 +24,26 @@ use tonic::{Code, Status, Streaming};
 use super::{ANSWER_BYTES_MAX, Members, RETRY_PAUSE};
 use crate::metrics::Metrics;
 
-/// A member that follows its leader says something every second, if only that nothing happened. One that is silent for
-/// longer is cut off from the others, or hangs.
+/// A healthy member sends a message every second, even without events. A longer silence means that
+/// it is partitioned or hung.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
-/// Changes that the work loop has not looked at yet. It only compares states, so it is never far behind.
+/// Capacity of the work loop's queue. The loop only compares states, so it is never far behind.
 const CHANGES_WAITING: usize = 1024;
 
-/// Who is told of what changed.
+/// The consumers of state changes.
 pub(crate) struct Followers {
     /// The share to request.
     pub(crate) follower: Follower,
-    /// Whether the copy is the whole state.
+    /// Whether the replica holds the whole state.
     pub(crate) is_whole: Arc<AtomicBool>,
-    /// The copy itself.
     pub(crate) state: watch::Sender<State>,
-    /// Which nodes to look at again.
+    /// The nodes to reconcile.
     pub(crate) changes: mpsc::Sender<Vec<Touched>>,
-    /// Which events to publish.
+    /// The events to publish.
     pub(crate) notices: mpsc::Sender<Notice>,
-    /// Whether there was no room for the newest of them.
+    /// Whether the last notice was dropped because the queue was full.
     pub(crate) has_missed: bool,
-    /// What is counted of it.
     pub(crate) metrics: Metrics,
 }
 
@@ -76,7 +75,7 @@ async fn follow_one(members: &Members, followers: &mut Followers) -> Result<(), 
         Updates::Whole(updates) => follow_whole(updates, followers).await,
     };
     if ended.as_ref().is_err_and(|status| status.code() == Code::DeadlineExceeded) {
-        members.move_on(&member);
+        members.fail_over(&member);
     }
     ended
 }
@@ -163,7 +162,8 @@ fn data_loss(error: impl std::fmt::Display) -> Status {
     Status::data_loss(error.to_string())
 }
 
-/// The events that follow `tip`, all of them or none. Those up to it, a member that was asked anew may send again.
+/// The events after `tip`, or an error if any is invalid. Skips earlier ones, which a member may
+/// resend after a reconnect.
 fn following(mut tip: Tip, events: Vec<Event>) -> Result<Vec<SealedEvent>, Status> {
     let mut following = Vec::with_capacity(events.len());
     for event in events {
@@ -199,7 +199,7 @@ impl Followers {
         )
     }
 
-    /// The newest event of the copy; revision 0 while there is no copy.
+    /// The replica's newest event; revision 0 while it is empty.
     fn tip(&self) -> Tip {
         self.state.borrow().tip()
     }
@@ -208,7 +208,7 @@ impl Followers {
         self.is_whole.load(Ordering::Relaxed)
     }
 
-    /// Replaces the copy. The publisher checks only the subjects that differ from the old one.
+    /// Replaces the replica's state. The publisher checks only the subjects that have changed.
     async fn replace(&mut self, state: State, is_whole: bool) {
         self.is_whole.store(false, Ordering::Relaxed);
         let before = self.state.send_replace(state.clone());
@@ -267,7 +267,8 @@ impl Followers {
         applied.map_err(data_loss)
     }
 
-    /// Folds events into the copy where it stands: nothing is copied for that unless somebody holds an older state.
+    /// Folds events into the replica in place. Nothing is copied unless a reader holds an older
+    /// state.
     async fn fold(&mut self, events: Vec<SealedEvent>) {
         let changed: Vec<_> = events.iter().map(|event| touched(&event.record.subject)).collect();
         let before_move = changed.contains(&Touched::Every).then(|| self.state.borrow().clone());
@@ -296,7 +297,7 @@ impl Followers {
         // The other end lives as long as the conductor.
         self.changes.send(changes).await.ok();
 
-        // A publisher that waits for NATS must not hold up the copy, which every step waits for.
+        // A publisher that waits for NATS must not block the replica, on which every step depends.
         let notice = if self.has_missed { Notice::Everything } else { notice };
         self.has_missed = self.notices.try_send(notice).is_err();
     }
@@ -309,7 +310,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_publisher_that_does_not_listen_holds_up_nothing_and_looks_at_everything_later() {
+    async fn blocked_publisher_does_not_stall_replica_and_rescans() {
         let (changes, _changes) = mpsc::channel(9);
         let (notices, mut heard) = mpsc::channel(1);
         let mut followers = Followers {

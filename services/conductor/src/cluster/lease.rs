@@ -1,7 +1,8 @@
-//! The lease: registered, heard of, and sure of it, or at rest.
+//! Registration, heartbeats and the lease.
 //!
-//! The leader gets every heartbeat. The other members get them while no leader is known or a step reports progress, and
-//! otherwise only some. A conductor that the leader does not hear must expect to be replaced, and stops by itself before that happens.
+//! The leader gets every heartbeat. The other members get them while no leader is known or a step
+//! reports progress, and otherwise only some. A conductor whose heartbeats do not reach the leader
+//! stops working before it can be replaced.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -23,17 +24,17 @@ use super::{Cluster, Members};
 use crate::metrics::Metrics;
 use crate::progress::ProgressBoard;
 
-/// How often it is heard, and how fresh progress is for whoever watches it.
+/// The heartbeat interval, which is also the interval of progress reports.
 const HEARTBEAT: Duration = Duration::from_millis(300);
 
 /// One heartbeat in this many goes to every member, with the positions of waiting nodes.
 const FULL_HEARTBEAT_EVERY: u8 = 3;
 
-/// How long a member may take to answer.
-const ANSWER_LIMIT: Duration = Duration::from_millis(900);
+/// Timeout for a member's response.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(900);
 
-/// How long a parting word may take.
-const FAREWELL_LIMIT: Duration = Duration::from_secs(2);
+/// Timeout for unregistering at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The recipients of heartbeats, and the sources of what they report.
 pub(crate) struct Heartbeats {
@@ -45,7 +46,8 @@ pub(crate) struct Heartbeats {
     pub(crate) ramdisks: Ramdisks,
 }
 
-/// Registers, and keeps the lease until stopped; then says farewell, so that others take over at once.
+/// Registers, and renews the lease until stopped. Then unregisters, so that other conductors take
+/// over immediately.
 pub(crate) async fn keep_lease(
     heartbeats: Heartbeats,
     registration: Registration,
@@ -74,7 +76,8 @@ pub(crate) async fn keep_lease(
         lease.send_replace(if is_registered { own } else { OwnLease::default() });
         match standing {
             RegistrationStatus::Registered => (registered_once, rests) = (true, false),
-            // If it took the name back, the two would go on like that. The other's farewell makes it free.
+            // Registering again would make the two processes replace each other in turn. Wait until
+            // the other one unregisters.
             RegistrationStatus::Replaced if registered_once => {
                 if !std::mem::replace(&mut rests, true) {
                     tracing::error!(
@@ -93,13 +96,14 @@ pub(crate) async fn keep_lease(
         conductor: heartbeats.cluster.own.id.clone(),
         incarnation: heartbeats.cluster.own.incarnation,
     });
-    if timeout(FAREWELL_LIMIT, farewell).await.is_err() {
+    if timeout(SHUTDOWN_TIMEOUT, farewell).await.is_err() {
         tracing::warn!("stopped without unregistering; others take over when the lease runs out");
     }
 }
 
-/// Sends a heartbeat: a full one to all voters, unless `leader` is given. Returns the member that granted a lease, and the lease.
-/// The leader grants none to a conductor that it does not know to be online.
+/// Sends a heartbeat: a full one to all voters, unless `leader` is given. Returns the member that
+/// granted a lease, and the lease. The leader grants none to a conductor that it does not know to
+/// be online.
 async fn heartbeat(
     heartbeats: &Heartbeats,
     leader: Option<Channel>,
@@ -124,7 +128,7 @@ async fn heartbeat(
         let request = request.clone();
         async move {
             let sent = Instant::now();
-            let response = timeout(ANSWER_LIMIT, client.heartbeat(request)).await.ok()?.ok()?;
+            let response = timeout(REQUEST_TIMEOUT, client.heartbeat(request)).await.ok()?.ok()?;
             bessemer_runtime::clock::follow(response.get_ref().time, sent);
             Some((channel, response.into_inner()))
         }

@@ -1,7 +1,7 @@
-//! The members of the API: those of the configuration at first, and whoever votes from then on.
+//! Tracks the cluster's members: the configured ones at first, and then the current voters.
 //!
-//! Members come and go without a restart of anything. A conductor that only spoke to those of its configuration would not be
-//! heard by a leader that came later, and lose its nodes.
+//! Membership changes without restarts. A conductor that used only the configured members would not
+//! reach a leader that joined later, and would lose its nodes.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -14,29 +14,28 @@ use bessemer_runtime::tls::{InvalidUrl, Transport};
 use tonic::transport::Endpoint;
 use uuid::Uuid;
 
-/// How long a member has to accept a connection; another one is tried then.
+/// Connect timeout, after which the next member is tried.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 
-/// How often a peer that says nothing is asked whether it is there.
-const PING_EVERY: Duration = Duration::from_secs(1);
+/// Keepalive interval.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a member has to answer that: both together are a lease.
-const PING_ANSWER_LIMIT: Duration = Duration::from_secs(2);
+/// Keepalive timeout. Interval and timeout add up to one lease.
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often the members are asked who they are: well within the lease, so that a new leader hears of this conductor
-/// before it misses it.
-const LEARN_EVERY: Duration = Duration::from_millis(500);
+/// Membership poll interval. It is well within the lease, so that a new leader gets a heartbeat
+/// before the lease expires.
+const MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// One of them.
 #[derive(Debug, Clone)]
 pub(crate) struct Member {
     url: String,
     pub(crate) channel: Channel,
-    /// Whether it is known to vote; one of the configuration that does not is still asked when no other answers.
+    /// Whether the member is known to vote. A configured non-voter remains as a fallback.
     votes: bool,
 }
 
-/// All of them. One is used until it fails, then the next.
+/// All known members. Requests go to one until it fails, and then to the next.
 #[derive(Debug)]
 pub(crate) struct Members {
     transport: Transport,
@@ -49,10 +48,10 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// Connects lazily to each.
+    /// Connects lazily.
     ///
     /// # Errors
-    /// When an address is none.
+    /// If a URL is invalid.
     pub(crate) fn new(urls: &[String], transport: &Transport) -> Result<Arc<Self>, InvalidUrl> {
         let cluster = OwnCluster::default();
         let known = urls
@@ -64,7 +63,8 @@ impl Members {
             configured: urls.to_owned(),
             cluster,
             known: RwLock::new(known),
-            // At random: conductors start together, and each is sent the whole state.
+            // Start at a random member, because conductors start together and each fetches its
+            // state.
             current: AtomicUsize::new(usize::from(Uuid::new_v4().as_bytes()[0])),
             is_reported: AtomicBool::new(false),
         }))
@@ -74,20 +74,20 @@ impl Members {
         Arc::clone(&self.known.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// All that vote: one of them leads, or will.
+    /// The voters, among which is the current or next leader.
     pub(crate) fn voters(&self) -> Vec<Channel> {
         let known = self.known();
         known.iter().filter(|member| member.votes).map(|member| member.channel.clone()).collect()
     }
 
-    /// The one in use.
+    /// The member in use.
     pub(crate) fn current(&self) -> Member {
         let known = self.known();
         known[self.current.load(Ordering::Relaxed) % known.len()].clone()
     }
 
-    /// Uses the next one from now on, unless somebody has moved on from `failed` already.
-    pub(super) fn move_on(&self, failed: &Member) {
+    /// Fails over to the next member, unless another caller has already left `failed`.
+    pub(super) fn fail_over(&self, failed: &Member) {
         let known = self.known();
         let place = self.current.load(Ordering::Relaxed);
         if known[place % known.len()].url == failed.url {
@@ -111,7 +111,7 @@ impl Members {
         }
     }
 
-    /// Takes note of who votes. Connections that are open stay.
+    /// Updates the voters, and keeps open connections.
     fn update(&self, voters: &[String]) -> Result<(), InvalidUrl> {
         let before = self.known();
         let others = self.configured.iter().filter(|url| !voters.contains(url));
@@ -137,22 +137,23 @@ fn connect(
     url: &str,
     votes: bool,
 ) -> Result<Member, InvalidUrl> {
-    let endpoint = noticing_silence(transport.endpoint(url)?, PING_ANSWER_LIMIT)
-        .connect_timeout(CONNECT_LIMIT);
+    let endpoint =
+        with_keepalive(transport.endpoint(url)?, KEEPALIVE_TIMEOUT).connect_timeout(CONNECT_LIMIT);
     Ok(Member { url: url.to_owned(), channel: cluster.on(transport.channel(&endpoint)), votes })
 }
 
-/// A peer that the network has swallowed sends no goodbye. One that does not answer pings has its connection ended, and
-/// with it every request that waits for it, however long it may take its time otherwise.
-pub(crate) fn noticing_silence(endpoint: Endpoint, answer_limit: Duration) -> Endpoint {
+/// Enables keepalives, which detect a half-open connection and fail its pending requests, even
+/// those without a timeout.
+pub(crate) fn with_keepalive(endpoint: Endpoint, answer_limit: Duration) -> Endpoint {
     endpoint
         .tcp_nodelay(true)
-        .http2_keep_alive_interval(PING_EVERY)
+        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(answer_limit)
         .keep_alive_while_idle(true)
 }
 
-/// Polls the membership whenever heartbeats do not report it: during an election, and with older members.
+/// Polls the membership whenever heartbeats do not report it: during an election, and with older
+/// members.
 pub(crate) async fn learn(members: Arc<Members>) {
     loop {
         if !members.is_reported.swap(false, Ordering::Relaxed) {
@@ -164,12 +165,12 @@ pub(crate) async fn learn(members: Arc<Members>) {
                 .await;
             let voters = answer.into_inner().members.into_iter().filter(|member| member.voter);
             let addresses: Vec<_> = voters.map(|member| member.address).collect();
-            // A member that knows none yet is new itself.
+            // A new member may not know any voters yet.
             if !addresses.is_empty() {
                 members.set_voters(&addresses);
             }
         }
-        tokio::time::sleep(LEARN_EVERY).await;
+        tokio::time::sleep(MEMBERSHIP_POLL_INTERVAL).await;
     }
 }
 
@@ -186,12 +187,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn those_that_vote_now_are_spoken_to() {
+    async fn tracks_current_voters() {
         let members = Members::new(&urls(&[1, 2, 3]), &Transport::plain()).unwrap();
         assert_eq!(members.voters().len(), 3);
         members.update(&urls(&[2, 3, 4, 5])).unwrap();
         assert_eq!(members.voters().len(), 4);
-        // The one that was removed is still there to be asked.
+        // The removed member remains as a fallback.
         let votes = [(2, true), (3, true), (4, true), (5, true), (1, false)];
         let expected = votes.map(|(port, votes)| (urls(&[port]).remove(0), votes));
         assert_eq!(known(&members), expected);
@@ -210,9 +211,9 @@ mod tests {
         assert_eq!(known(&members), urls(&[1, 2]).into_iter().zip([true; 2]).collect::<Vec<_>>());
     }
 
-    /// Connections to it are accepted, by the kernel, and never answered.
+    /// The kernel accepts connections to the silent member, but nothing responds.
     #[tokio::test]
-    async fn a_member_that_was_swallowed_by_the_network_is_given_up() {
+    async fn fails_over_from_unresponsive_member() {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let live = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let ports = [silent.local_addr().unwrap().port(), live.local_addr().unwrap().port()];
@@ -227,18 +228,18 @@ mod tests {
             let mut client = tonic_health::pb::health_client::HealthClient::new(channel);
             async move { client.check(tonic_health::pb::HealthCheckRequest::default()).await }
         });
-        let limit = (PING_EVERY + PING_ANSWER_LIMIT) * 5;
+        let limit = (KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT) * 5;
         tokio::time::timeout(limit, asked).await.expect("it is still waited for");
         assert_eq!(members.current().url, urls(&ports)[1]);
     }
 
     #[tokio::test]
-    async fn callers_that_saw_the_same_member_fail_move_one_place_together() {
+    async fn concurrent_failures_advance_only_once() {
         let members = Members::new(&urls(&[1, 2, 3]), &Transport::plain()).unwrap();
         members.current.store(0, Ordering::Relaxed);
         let first = members.current();
-        members.move_on(&first);
-        members.move_on(&first);
+        members.fail_over(&first);
+        members.fail_over(&first);
         assert_eq!(members.current().url, urls(&[2])[0]);
     }
 }

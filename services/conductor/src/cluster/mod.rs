@@ -1,4 +1,4 @@
-//! The conductor's side of its conversation with the API: commands up, events down, and the lease.
+//! The conductor's connection to the cluster: proposals, replication and the lease.
 
 mod directory;
 pub(crate) mod epoch;
@@ -21,20 +21,20 @@ pub(crate) use directory::{Directory, Found, Unavailable};
 pub(crate) use follow::{Followers, follow};
 pub(crate) use handle::{Cluster, Identity, Proposer};
 pub(crate) use lease::{Heartbeats, keep_lease};
-pub(crate) use members::{Members, learn, noticing_silence};
+pub(crate) use members::{Members, learn, with_keepalive};
 pub(crate) use propose::Proposals;
 
-/// Largest answer that is taken: a slice of the state, or a batch of events with their config drives.
+/// Maximum response size: a slice of the state, or a batch of events with their config drives.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Pause before the next member is tried: an election takes about that long.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Events fetched at once when a subject's published history is completed.
+/// Page size for backfilling a subject's published events.
 const EVENTS_PAGE: u32 = 500;
 
 impl Members {
-    /// Repeats a request, member after member, until one answers.
+    /// Retries a request on successive members until one responds.
     pub(crate) async fn ask<T, F>(
         &self,
         what: &'static str,
@@ -51,13 +51,13 @@ impl Members {
                     tracing::info!(error = status.message(), code = ?status.code(), "{what}: asking another member");
                 }
             }
-            self.move_on(&member);
+            self.fail_over(&member);
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
-    /// A page of a subject's events after `sequence`, from the ledger, but for those that it keeps no more; none when that is
-    /// all of them.
+    /// A page of a subject's retained events after `sequence`. `None` if all of them have been
+    /// pruned.
     pub(crate) async fn events_of(&self, subject: &Subject, sequence: u64) -> Option<Vec<Event>> {
         let request = ListEventsRequest {
             after_revision: 0,

@@ -1,4 +1,4 @@
-//! Commands to the ledger, many at a time.
+//! Proposes commands to the ledger in batches.
 
 use std::sync::Arc;
 
@@ -12,16 +12,16 @@ use uuid::Uuid;
 
 use super::{ANSWER_BYTES_MAX, Members, Proposer};
 
-/// Commands sent in one request: what gathers while the request before is under way.
+/// Maximum batch size. A batch accumulates while the previous request is in flight.
 const COMMANDS_MAX: usize = 512;
 
-/// Bytes of the commands in one request, unless a single one has more. The ledger takes four times as many.
+/// Size limit of a batch; a larger command is sent alone. The ledger accepts four times as much.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 
-/// An encoded command and who waits for its outcome.
+/// An encoded command, and the channel for its outcome.
 type Proposal = (Vec<u8>, oneshot::Sender<Outcome>);
 
-/// The way for commands into the ledger.
+/// A handle for proposing commands.
 #[derive(Debug, Clone)]
 pub(crate) struct Proposals {
     queue: mpsc::Sender<Proposal>,
@@ -29,7 +29,7 @@ pub(crate) struct Proposals {
 }
 
 impl Proposals {
-    /// The way in, and what must run for anything to pass it.
+    /// Returns the handle and the sender task, which the caller must run.
     pub(crate) fn new(
         members: Arc<Members>,
         conductor: &ConductorId,
@@ -46,21 +46,21 @@ impl Proposals {
         {
             return outcome;
         }
-        // The conductor is stopping; nothing that waits here goes on.
+        // The conductor is stopping, so the caller must not continue.
         std::future::pending().await
     }
 }
 
 #[tonic::async_trait]
 impl Proposer for Proposals {
-    /// Sends a command and waits for its outcome, for as long as that takes: the same id is repeated until a member
-    /// answers, so it happens once.
+    /// Retries indefinitely with the same command id, so that the command is applied once.
     async fn propose(&self, body: CommandBody) -> Outcome {
         let draw = || CommandId::new(Uuid::new_v4());
         let mut command = Command::new(draw(), &self.actor, self.now(), body);
         loop {
             match self.outcome(&command).await {
-                // What a conductor says names its claim and its step: the state tells whether it was said before.
+                // A new id is safe: the command names its claim and step, so the state detects a
+                // duplicate.
                 Err(Rejection::OutcomeForgotten { .. }) => command.id = draw(),
                 outcome => return outcome,
             }
@@ -82,14 +82,14 @@ async fn send(members: Arc<Members>, mut proposals: mpsc::Receiver<Proposal>) {
             let (commands, waiting): (Vec<_>, Vec<_>) = request.into_iter().unzip();
             let outcomes = outcomes(&members, &commands).await;
             for (waiting, outcome) in waiting.into_iter().zip(outcomes) {
-                // Whoever asked may have been stopped meanwhile.
+                // The caller may have been cancelled.
                 waiting.send(outcome).ok();
             }
         }
     }
 }
 
-/// Encoded commands, as they go together.
+/// Groups encoded commands into requests.
 fn requests<T>(encoded: impl Iterator<Item = (Vec<u8>, T)>) -> Vec<Vec<(Vec<u8>, T)>> {
     let mut requests: Vec<Vec<_>> = Vec::new();
     let mut size_bytes = 0;
@@ -106,8 +106,7 @@ fn requests<T>(encoded: impl Iterator<Item = (Vec<u8>, T)>) -> Vec<Vec<(Vec<u8>,
     requests
 }
 
-/// The outcomes of commands. One that the cluster does not take as it is is refused: repeated, it would hold up all others for
-/// ever.
+/// An invalid command becomes a rejection, because retrying it would block all others indefinitely.
 async fn outcomes(members: &Members, commands: &[Vec<u8>]) -> Vec<Outcome> {
     let status = match propose(members, commands).await {
         Ok(outcomes) => return outcomes,
@@ -116,7 +115,7 @@ async fn outcomes(members: &Members, commands: &[Vec<u8>]) -> Vec<Outcome> {
     if let [command] = commands {
         return vec![Err(refused(command, &status))];
     }
-    // None was taken because of one. Alone, each gets what it deserves.
+    // One command made the whole batch fail, so send them individually.
     let mut each = Vec::with_capacity(commands.len());
     for command in commands {
         each.extend(Box::pin(outcomes(members, std::slice::from_ref(command))).await);
@@ -128,7 +127,8 @@ fn refused(command: &[u8], status: &Status) -> Rejection {
     Invalid::new("command", &String::from_utf8_lossy(command), status.message()).into()
 }
 
-/// Has commands applied, whatever members are lost meanwhile; an error when the cluster does not take them as they are.
+/// Proposes a batch, with failover between members. Fails if the cluster rejects the request as
+/// invalid.
 async fn propose(members: &Members, commands: &[Vec<u8>]) -> Result<Vec<Outcome>, Status> {
     members
         .ask("propose commands", |channel| {
@@ -140,7 +140,8 @@ async fn propose(members: &Members, commands: &[Vec<u8>]) -> Result<Vec<Outcome>
         .await
 }
 
-/// What the cluster has said to commands for good; an error when another member is to be asked.
+/// The inner result is the cluster's final response. An outer error means that another member
+/// should be tried.
 fn settled(
     answer: Result<Response<ProposeResponse>, Status>,
 ) -> Result<Result<Vec<Outcome>, Status>, Status> {
@@ -164,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_go_together_until_they_are_too_many_bytes_and_a_large_one_goes_alone() {
+    fn batches_by_size_and_sends_large_command_alone() {
         let half = REQUEST_BYTES_MAX / 2;
         let sizes = [1, 1, half, half, half, 3 * REQUEST_BYTES_MAX, 1];
         let encoded = sizes.iter().enumerate().map(|(number, size)| (vec![0; *size], number));
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_cluster_does_not_take_is_refused_and_not_what_it_did_not_hear() {
+    fn rejects_invalid_commands_and_retries_transient_errors() {
         let status = settled(Err(Status::invalid_argument("too large"))).unwrap().unwrap_err();
         assert_eq!(refused(b"{}", &status).to_string(), "command `{}` too large");
         assert!(settled(Err(Status::unavailable("no leader"))).is_err());

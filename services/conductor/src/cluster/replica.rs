@@ -20,7 +20,7 @@ impl Replica {
         Self { state }
     }
 
-    /// The state as known now.
+    /// A snapshot of the current state.
     pub(crate) fn state(&self) -> State {
         self.state.borrow().clone()
     }
@@ -30,12 +30,12 @@ impl Replica {
         look(&self.state.borrow())
     }
 
-    /// Waits until the copy has come as far as `revision`, so that what follows sees its own writes.
+    /// Waits until the replica reaches `revision`, so that the caller reads its own writes.
     pub(crate) async fn reached(&self, revision: Revision) {
         self.until(|state| (state.tip().revision >= revision).then_some(())).await;
     }
 
-    /// Waits until `found` finds what it looks for. Never ends once the cluster is no longer followed.
+    /// Waits until `found` returns a value. Stays pending once replication has stopped.
     pub(crate) async fn until<T>(&self, mut found: impl FnMut(&State) -> Option<T>) -> T {
         let mut state = self.state.clone();
         loop {

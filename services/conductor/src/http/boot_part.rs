@@ -61,7 +61,8 @@ impl Part {
         format!("{base}/v1/boot-media/{node}/{}/{}", secrets.agent_token(), self.name())
     }
 
-    /// The URL from which a machine gets this file: its source, or a path below `base`, the URL of a conductor.
+    /// The URL from which a machine gets this file: its source, or a path below `base`, the URL of
+    /// a conductor.
     pub(crate) fn url(
         self,
         base: &str,

@@ -27,7 +27,8 @@ use crate::cluster::Found;
 use crate::http::boot_report;
 use crate::http::ranges;
 
-/// The path of the config drive of a node's deployment. Older iDRACs accept only `.img` for a USB stick.
+/// The path of the config drive of a node's deployment. Older iDRACs accept only `.img` for a USB
+/// stick.
 pub(crate) fn path(node: NodeId, deployment: CommandId, secrets: &UrlSecrets) -> String {
     format!("/v1/config-drives/{node}/{}.img", secrets.token(deployment, Purpose::ConfigDrive))
 }
@@ -107,7 +108,8 @@ pub(crate) fn config_drive_files(
     }))
 }
 
-/// A complete volume keeps its files as they are, unless its metadata lacks the `uuid` that cloud-init requires.
+/// A complete volume keeps its files as they are, unless its metadata lacks the `uuid` that
+/// cloud-init requires.
 fn files_of(label: &str, deployment: CommandId, drive: &ConfigDrive) -> Result<Files, String> {
     let mut given = Files::new();
     for file in &drive.files {

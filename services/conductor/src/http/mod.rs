@@ -1,4 +1,4 @@
-//! What firmware, BMCs and installers fetch, and the reports of deployed systems.
+//! The HTTP server for boot files, kickstarts and the reports of deployed systems.
 
 pub(crate) mod boot_media;
 pub(crate) mod boot_part;

@@ -1,4 +1,4 @@
-//! Answers of which BMCs ask for parts: they read a medium as the machine does.
+//! HTTP range requests, with which BMCs read virtual media on demand.
 
 use std::ops::Range;
 
@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode, header};
 use http_range_header::parse_range_header;
 
-/// All of what is `total_bytes` long, or the one range that the request's headers ask for.
+/// Responds with the single requested range, or with the whole content.
 pub(crate) fn answer(
     total_bytes: u64,
     headers: &HeaderMap,
@@ -31,12 +31,13 @@ pub(crate) fn answer(
             let told = [(header::CONTENT_RANGE, format!("bytes */{total_bytes}"))];
             (StatusCode::RANGE_NOT_SATISFIABLE, told).into_response()
         }
-        // Several at once may be answered as none (RFC 9110, 14.2).
+        // A server may ignore a request for several ranges (RFC 9110, 14.2).
         Some(Ok(_)) | None => (accepts, length(&all), content(all)).into_response(),
     }
 }
 
-/// Copies into `piece`, which begins at offset `at`, the overlapping part of `new`, which begins at offset `place`.
+/// Copies into `piece`, which begins at offset `at`, the overlapping part of `new`, which begins at
+/// offset `place`.
 pub(crate) fn overlay(piece: &mut [u8], at: u64, new: &[u8], place: u64) {
     let begin = at.max(place);
     let end = (at + piece.len() as u64).min(place + new.len() as u64);

@@ -1,4 +1,4 @@
-//! The image caches, as the conductor asks them.
+//! The conductor's client for the image caches.
 
 pub(crate) mod http;
 
@@ -26,27 +26,27 @@ use bessemer_runtime::trace::{self, Trace};
 use tonic::{Code, Request, Status};
 use tonic_types::StatusExt;
 
-use crate::cluster::noticing_silence;
+use crate::cluster::with_keepalive;
 
-/// How long a cache has to take a connection: one whose computer is gone does not refuse it.
+/// Connect timeout. A host that is down does not refuse connections.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 
-/// How long a cache has to answer a ping. All its cores may be busy with an image, and another cache would begin with
-/// it anew.
-const PING_ANSWER_LIMIT: Duration = Duration::from_secs(10);
+/// Keepalive timeout. It is long because an image may occupy all of a cache's cores, and another
+/// cache would have to start over.
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a signed URL holds at the least: as long as a step that writes an image may take.
+/// Minimum validity of a signed URL: the timeout of a step that writes an image.
 const VALID_FOR: Duration = Duration::from_secs(6 * 3600);
 
-/// How long a cache that did not answer is asked last.
-const SHUNNED: Duration = Duration::from_secs(15);
+/// How long an unresponsive cache is tried last.
+const FAILURE_COOLDOWN: Duration = Duration::from_secs(15);
 
 /// The timeout of a call to the relay's tracker, whose link may be saturated.
 const TRACKER_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) type OnProgress<'a> = &'a (dyn Fn(PrepareProgress) + Sync);
 
-/// What the conductor needs of the image caches.
+/// The interface to the image caches.
 #[tonic::async_trait]
 pub(crate) trait Images: Send + Sync {
     /// Has an image prepared, or finds it prepared.
@@ -57,7 +57,7 @@ pub(crate) trait Images: Send + Sync {
         on_progress: OnProgress<'_>,
     ) -> Result<Image, PrepareError>;
 
-    /// Looks up which container is meant.
+    /// Resolves a container reference to a digest.
     async fn pin_container(
         &self,
         request: &PinContainerRequest,
@@ -81,20 +81,21 @@ pub(crate) trait Images: Send + Sync {
         request: &UpdateRelayMemberRequest,
     ) -> Result<Option<RelayPeer>, PrepareError>;
 
-    /// Where an image can be read for a deployment: signed, if caches want that.
+    /// The image's URLs for a deployment, signed if a key is configured.
     fn urls_for(&self, deployment: CommandId, image: &Image) -> Vec<String>;
 
     /// Fails if the caches refuse [`Self::urls_for`], as they do when the signing keys differ.
     async fn check_urls(&self, deployment: CommandId, image: &Image) -> Result<(), PrepareError>;
 }
 
-/// The caches of this site. Each image has one that is asked first, by all conductors, so that one of them prepares it.
+/// The site's caches. All conductors try the same one first for an image, so that only one prepares
+/// it.
 #[derive(Debug)]
 pub(crate) struct ImageCaches {
     pub(crate) cluster: OwnCluster,
     transport: Transport,
     caches: Mutex<Vec<Cache>>,
-    /// Signs URLs, if they are signed.
+    /// The URL signing key, if signing is enabled.
     key: Option<PermitKey>,
     http: OnceLock<reqwest::Result<reqwest::Client>>,
 }
@@ -111,12 +112,12 @@ struct Cache {
 /// Why an image was not prepared.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PrepareError {
-    /// The cache understood and refuses: asking again gives the same answer.
+    /// A permanent error: the cache has rejected the request.
     #[error("{message}")]
     Refused {
         /// The cache's own reason, such as `IMAGE_CHECKSUM_MISMATCH`.
         reason: String,
-        /// In its words.
+        /// The cache's message.
         message: String,
     },
     /// The cache reports a transient error, such as a source that it cannot reach.
@@ -128,18 +129,17 @@ pub(crate) enum PrepareError {
     /// The cache cannot be reached.
     #[error("image cache {url} does not answer: {message}")]
     Unreachable {
-        /// Which one.
         url: String,
-        /// What it, or the network, said.
+        /// The cache's or the transport's error.
         message: String,
     },
 }
 
 impl ImageCaches {
-    /// Connects lazily to each.
+    /// Connects lazily.
     ///
     /// # Errors
-    /// When an address is none.
+    /// If a URL is invalid.
     pub(crate) fn new(
         urls: &[String],
         key: Option<PermitKey>,
@@ -163,7 +163,7 @@ impl ImageCaches {
             if let Some(known) = caches.iter().find(|cache| cache.url == *url) {
                 return Ok(known.clone());
             }
-            let endpoint = noticing_silence(self.transport.endpoint(url)?, PING_ANSWER_LIMIT)
+            let endpoint = with_keepalive(self.transport.endpoint(url)?, KEEPALIVE_TIMEOUT)
                 .connect_timeout(CONNECT_LIMIT);
             Ok(Cache {
                 url: url.clone(),
@@ -182,7 +182,7 @@ impl ImageCaches {
         }
     }
 
-    /// What the first cache that answers says of a source.
+    /// Returns the response of the first reachable cache.
     async fn first_answer<T, F: Future<Output = Result<T, Status>>>(
         &self,
         source: &str,
@@ -219,7 +219,7 @@ impl ImageCaches {
         Err(last)
     }
 
-    /// The caches as they are to be asked for an image; those that did not answer a moment ago last.
+    /// The caches in order of preference for an image, with recently unresponsive ones last.
     fn in_order(&self, source: &str) -> Vec<Cache> {
         let mut ordered = self.preferred(source);
         ordered.sort_by_cached_key(|cache| is_recent(cache.failed_at));
@@ -358,11 +358,11 @@ impl Images for ImageCaches {
 }
 
 fn is_recent(failed_at: Option<Instant>) -> bool {
-    failed_at.is_some_and(|at| at.elapsed() < SHUNNED)
+    failed_at.is_some_and(|at| at.elapsed() < FAILURE_COOLDOWN)
 }
 
-/// When a URL that is signed now expires: once or twice [`VALID_FOR`] from now, at a time that stays the same, so that an
-/// image's URL is known again when it is asked for another time.
+/// The expiry of a URL that is signed now: between one and two [`VALID_FOR`] away. It is rounded,
+/// so that repeated requests for an image yield the same URL.
 fn expiry(now: Duration) -> Duration {
     VALID_FOR * u32::try_from(now.as_secs() / VALID_FOR.as_secs() + 2).unwrap_or(u32::MAX)
 }
@@ -394,7 +394,7 @@ async fn ask(
     Err(Status::unavailable("it ended its answer without an image"))
 }
 
-/// Whether the cache judged the request, rather than failed at it.
+/// Whether the code means that the cache rejected the request, rather than failed to process it.
 const fn is_refusal(code: Code) -> bool {
     match code {
         Code::InvalidArgument
@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_outlives_the_step_that_it_is_for_and_stays_the_same_meanwhile() {
+    fn expiry_is_stable_and_outlasts_step() {
         let first = Duration::from_secs(1_800_000_000);
         for seconds in [0, 1, VALID_FOR.as_secs() - 1, VALID_FOR.as_secs(), 1_000_000] {
             let now = first + Duration::from_secs(seconds);

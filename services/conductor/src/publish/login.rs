@@ -9,7 +9,8 @@ use reqwest::Url;
 
 use crate::config::NatsConfig;
 
-/// The options for the configured login. Files are read for every connection, so they can be replaced.
+/// The options for the configured login. Files are read for every connection, so they can be
+/// replaced.
 ///
 /// # Errors
 /// The field that is wrong, and why.
@@ -21,7 +22,8 @@ pub(super) fn options(config: &NatsConfig) -> Result<ConnectOptions, String> {
     })
 }
 
-/// Checks the settings at the start. A credentials file with invalid contents stops only the publishing, until it is replaced.
+/// Checks the settings at the start. A credentials file with invalid contents stops only the
+/// publishing, until it is replaced.
 ///
 /// # Errors
 /// The field that is wrong, and why.

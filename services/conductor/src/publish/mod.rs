@@ -1,8 +1,10 @@
-//! Publishing committed events to JetStream: a projection of the ledger, complete and in order for every subject.
+//! Publishes committed events to JetStream: a projection of the ledger, complete and in order for
+//! every subject.
 //!
-//! Each subject has one publisher by the ring. What is already there is read from JetStream itself, never remembered,
-//! so it does not matter who published before, or that the server lost everything: the rest is taken from the ledger.
-//! Two publishers that overlap while the ring moves are told apart by JetStream's expected-last-subject-sequence.
+//! The ring assigns each subject to one publisher. Its cursor is read from JetStream and not
+//! stored, so after a change of publisher or data loss on the server, the missing events are taken
+//! from the ledger. JetStream's expected-last-subject-sequence fences publishers that overlap while
+//! the ring changes.
 
 pub(crate) mod login;
 mod stream;
@@ -30,10 +32,12 @@ use stream::{EventStream, PublishError};
 
 use stream::Message;
 
-/// Subjects published at once. JetStream answers in well under a millisecond; 32 in flight keep it busy.
+/// Subjects published at once. JetStream answers in well under a millisecond; 32 in flight keep it
+/// busy.
 const SUBJECTS_AT_ONCE: usize = 32;
 
-/// How often the stream is checked for having been emptied or replaced, and what could not be published is tried again.
+/// The interval for checking whether the stream was purged or replaced, and for retrying failed
+/// subjects.
 const AUDIT_EVERY: Duration = Duration::from_secs(5);
 
 /// Pause after JetStream could not be reached.
@@ -109,7 +113,7 @@ async fn announce(cluster: &Cluster, target: Option<PublishTarget>) {
 async fn publish(publisher: &Publisher, config: &NatsConfig, notices: &mut mpsc::Receiver<Notice>) {
     let mut backlog = Backlog::default();
     note(publisher, &mut backlog, Notice::Everything);
-    // Subjects that wait for the next audit, so that what one of them lacks holds up no other.
+    // Failed subjects wait for the next audit, so that they do not block the others.
     let mut set_aside = BTreeSet::new();
     let mut stream: Option<EventStream> = None;
     let mut audit = interval(AUDIT_EVERY);
@@ -126,7 +130,7 @@ async fn publish(publisher: &Publisher, config: &NatsConfig, notices: &mut mpsc:
             },
             _ = audit.tick() => {
                 std::mem::take(&mut set_aside).into_iter().for_each(|it| backlog.retry(it));
-                if !still_whole(stream.as_ref()).await {
+                if !is_intact(stream.as_ref()).await {
                     stream = None;
                     note(publisher, &mut backlog, Notice::Everything);
                 }
@@ -135,7 +139,7 @@ async fn publish(publisher: &Publisher, config: &NatsConfig, notices: &mut mpsc:
                 let connected = match stream.take() {
                     Some(connected) => Ok(connected),
                     None => EventStream::open(config).await.inspect(|_| {
-                        // Whatever is found there may be older, emptied or new.
+                        // The stream may have been rolled back, purged or recreated.
                         note(publisher, &mut backlog, Notice::Everything);
                     }),
                 };
@@ -155,8 +159,9 @@ async fn publish(publisher: &Publisher, config: &NatsConfig, notices: &mut mpsc:
     }
 }
 
-/// Whether JetStream still has what was published. Unknown counts as yes: publishing will tell.
-async fn still_whole(stream: Option<&EventStream>) -> bool {
+/// Whether JetStream still has the published events. True without a connection, because
+/// publishing then detects any loss.
+async fn is_intact(stream: Option<&EventStream>) -> bool {
     match stream {
         Some(stream) => stream.is_whole().await,
         None => true,
@@ -179,7 +184,7 @@ fn note(publisher: &Publisher, backlog: &mut Backlog, notice: Notice) {
     backlog.note(&publisher.replica.state(), &publisher.conductor, notice);
 }
 
-/// Publishes what some subjects are behind by. Those of which something could not be published.
+/// Publishes the backlog of a batch of subjects, and returns those that failed.
 async fn advance(
     publisher: &Publisher,
     stream: &EventStream,
@@ -209,13 +214,13 @@ async fn complete(
     subject: Subject,
     at_hand: Vec<SealedEvent>,
 ) -> Result<(), (Subject, PublishError)> {
-    bring_up(publisher, stream, &subject, at_hand).await.map_err(|error| (subject, error))?;
+    catch_up(publisher, stream, &subject, at_hand).await.map_err(|error| (subject, error))?;
     publisher.metrics.publishing_advanced();
     Ok(())
 }
 
-/// Brings one subject up to its newest event, beginning with those at hand.
-async fn bring_up(
+/// Publishes a subject up to its newest event, starting with the events in `at_hand`.
+async fn catch_up(
     publisher: &Publisher,
     stream: &EventStream,
     subject: &Subject,
@@ -230,15 +235,16 @@ async fn bring_up(
             Next::UpToDate => return Ok(()),
             Next::Fetch => {
                 let fetched = publisher.members.events_of(subject, cursor.event_sequence).await;
-                // Nobody has them any more: the stream was emptied, or is newer than they.
+                // The ledger has pruned these events, and the stream was purged or created after
+                // them.
                 let Some(fetched) = fetched else { return Ok(()) };
                 let Some(first) = fetched.first() else {
                     return Err(PublishError::LedgerBehind { subject: subject.to_string() });
                 };
-                // The same may be true of those before the first.
+                // The events before the first may have been pruned too.
                 cursor.event_sequence = first.sequence - 1;
                 events = fetched.into_iter().map(Message::from).collect();
-                pass_expired(&mut events, &mut cursor, stream.keeps_since());
+                skip_expired(&mut events, &mut cursor, stream.keeps_since());
             }
             Next::Publish => {
                 let name = match subject {
@@ -258,9 +264,9 @@ async fn bring_up(
     }
 }
 
-/// Passes over what a stream that keeps events `since` then has removed, where nothing of the subject is left to tell how far it
-/// was published.
-fn pass_expired(events: &mut Vec<Message>, cursor: &mut Cursor, since: Timestamp) {
+/// Skips the events before `since`, which the stream would have expired. Applies only if the
+/// subject has no message left to serve as its cursor.
+fn skip_expired(events: &mut Vec<Message>, cursor: &mut Cursor, since: Timestamp) {
     if cursor.stream_sequence > 0 {
         return;
     }
@@ -275,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_expired_is_not_published_again() {
+    fn skips_expired_events() {
         let event = |sequence| Message {
             revision: sequence,
             sequence,
@@ -286,7 +292,7 @@ mod tests {
         let pass = |stream_sequence, since| {
             let mut events = vec![event(1), event(2), event(3)];
             let mut cursor = Cursor { event_sequence: 0, stream_sequence };
-            pass_expired(&mut events, &mut cursor, Timestamp::from_micros(since));
+            skip_expired(&mut events, &mut cursor, Timestamp::from_micros(since));
             (cursor.event_sequence, events.len())
         };
         assert_eq!(pass(0, 0), (0, 3), "a stream without a limit");

@@ -21,28 +21,28 @@ use bytes::Bytes;
 use super::login;
 use crate::config::NatsConfig;
 
-/// All subjects of the stream are below it.
+/// The prefix of all subjects in the stream.
 const SUBJECT_ROOT: &str = "bessemer.events";
 
 /// The subjects of the events' summaries, which are in no stream.
 const SUMMARY_ROOT: &str = "bessemer.summaries";
 
-/// The event's place in the cluster's history.
+/// The event's revision.
 const REVISION_HEADER: &str = "Bessemer-Revision";
 
-/// The event's place in the hash chain, hexadecimal.
+/// The event's chain hash, in hexadecimal.
 const HASH_HEADER: &str = "Bessemer-Hash";
 const NAME_HEADER: &str = "Bessemer-Node-Name";
 
-/// JetStream drops a message whose id it saw within this time, even if the first one was deleted since. The expected
-/// sequence already keeps doubles out, so the shortest time that spares a resend is enough.
+/// JetStream drops a message whose id it saw within this time, even if the first one was deleted
+/// since. The expected sequence already prevents duplicates, so a short window is enough.
 const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 
-/// How long JetStream may take to answer.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+/// Timeout for JetStream requests.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How often a silent server is asked whether it is there; after two pings without an answer another one is tried.
-const PING_EVERY: Duration = Duration::from_secs(2);
+/// Keepalive interval. After two unanswered pings, another server is tried.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The audit then opens a new connection with the current login. Without a limit, a dropped client
 /// would retry its old login for ever.
@@ -85,53 +85,38 @@ impl From<Event> for Message {
     }
 }
 
-/// Why events could not be published. Nearly all of these pass: with time, or by reading the cursor again.
+/// Nearly all of these errors are transient: waiting or reading the cursor again resolves them.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PublishError {
     /// No connection.
     #[error("cannot connect to {url}")]
     Connect {
-        /// The server.
         url: String,
-        /// Why.
         #[source]
         source: async_nats::ConnectError,
     },
     /// The login cannot be read.
     #[error("{0}")]
     Login(String),
-    /// The server does not do what was asked.
+    /// A request to the server failed.
     #[error("cannot {action}")]
     Server {
-        /// What was asked.
         action: &'static str,
-        /// What it said.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// Another publisher was there first.
+    /// Another publisher won the race.
     #[error("{subject} was published by another conductor meanwhile")]
-    Overtaken {
-        /// Whose events.
-        subject: String,
-    },
-    /// JetStream took the message for a resend of one that it no longer has.
+    Overtaken { subject: String },
+    /// JetStream treated the message as a duplicate of one that it no longer has.
     #[error("{subject} event {sequence} was dropped as a duplicate")]
-    Dropped {
-        /// Whose event.
-        subject: String,
-        /// Which.
-        sequence: u64,
-    },
+    Dropped { subject: String, sequence: u64 },
     /// The host manager has yet to trim it, or a durable consumer prevents that.
     #[error("the stream has reached nats.limit_mib")]
     Full,
-    /// The member of the API that was asked has not applied them yet.
+    /// The contacted member has not applied the events yet.
     #[error("the API does not have the newest events of {subject} yet")]
-    LedgerBehind {
-        /// Whose events.
-        subject: String,
-    },
+    LedgerBehind { subject: String },
 }
 
 /// The stream, as found when it was opened.
@@ -147,7 +132,7 @@ pub(super) struct EventStream {
 }
 
 impl EventStream {
-    /// Connects, and makes the stream if it is not there.
+    /// Connects, and creates the stream if it does not exist.
     pub(super) async fn open(config: &NatsConfig) -> Result<Self, PublishError> {
         let mut options = login::options(config).map_err(PublishError::Login)?;
         let servers = login::servers(config);
@@ -158,14 +143,14 @@ impl EventStream {
             options = options.add_client_certificate(certificate.clone(), key.clone());
         }
         let client = options
-            .connection_timeout(ANSWER_LIMIT)
-            .ping_interval(PING_EVERY)
+            .connection_timeout(REQUEST_TIMEOUT)
+            .ping_interval(KEEPALIVE_INTERVAL)
             .max_reconnects(RECONNECTS_MAX)
             .connect(&servers)
             .await
             .map_err(|source| PublishError::Connect { url: servers.join(","), source })?;
         let mut jetstream = jetstream::new(client.clone());
-        jetstream.set_timeout(ANSWER_LIMIT);
+        jetstream.set_timeout(REQUEST_TIMEOUT);
         let wanted = Config {
             name: STREAM.to_owned(),
             description: Some("Every event of the cluster, in order for each subject".to_owned()),
@@ -182,7 +167,8 @@ impl EventStream {
         Ok(Self { client, jetstream, stream, is_managed, room_bytes: 0.into() })
     }
 
-    /// Whether the stream is the one that was opened, and none of its messages were removed since but by its own limits.
+    /// Whether this is still the stream that was opened, and only its own limits have removed
+    /// messages.
     pub(super) async fn is_whole(&self) -> bool {
         let Ok(now) = self.stream.get_info().await else { return false };
         let opened = self.stream.cached_info();
@@ -192,7 +178,7 @@ impl EventStream {
                 || now.state.first_sequence <= opened.state.first_sequence.max(1))
     }
 
-    /// What is older, it has removed. The beginning of time, unless an operator gave it a limit.
+    /// The start of the stream's retention: the Unix epoch, unless an operator has set `max_age`.
     pub(super) fn keeps_since(&self) -> Timestamp {
         let max_age = self.stream.cached_info().config.max_age;
         if max_age.is_zero() {
@@ -252,8 +238,8 @@ impl EventStream {
         if room > 0 { Ok(()) } else { Err(PublishError::Full) }
     }
 
-    /// Publishes the event after the cursor. Refused by the server when another one is there already. One that is larger than
-    /// the server takes goes without its record, which whoever wants it reads from the ledger.
+    /// Publishes the event after the cursor. The server rejects it if the cursor is stale. An
+    /// oversized event is published without its record, which consumers can read from the ledger.
     pub(super) async fn publish(
         &self,
         cluster_id: ClusterId,
@@ -327,7 +313,7 @@ fn is_too_large(error: &jetstream::context::PublishError) -> bool {
         || cause.is_some_and(|it| it.error_code() == ErrorCode::STREAM_MESSAGE_EXCEEDS_MAXIMUM)
 }
 
-/// Whether it removes messages by itself.
+/// Whether the stream has a retention limit.
 fn is_limited(config: &Config) -> bool {
     let most = [config.max_bytes, config.max_messages, config.max_messages_per_subject];
     !config.max_age.is_zero() || most.iter().any(|most| *most > 0)

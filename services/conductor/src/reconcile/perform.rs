@@ -15,11 +15,12 @@ use crate::cluster::epoch::Epoch;
 use crate::steps;
 use crate::traces::step_span;
 
-/// Pause before work that ended without changing the state is begun again; only trouble gets here.
-const AGAIN_AFTER: Duration = Duration::from_millis(500);
+/// Delay before retrying work that ended without changing the state, which happens only after an
+/// error.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// How long an order to a BMC may take to be carried out after whoever sent it was stopped.
-const ORDER_LIMIT: Duration = Duration::from_millis(200);
+/// How long a BMC request may take effect after its sender was cancelled.
+const IN_FLIGHT_GRACE: Duration = Duration::from_millis(200);
 
 pub(crate) struct Workers {
     pub(crate) steps: steps::Context,
@@ -70,12 +71,13 @@ pub(super) async fn perform(workers: &Workers, node: NodeId, effect: Effect) {
     }
 }
 
-/// Puts the command that ends some work. If it is refused the work is begun again, but not at once.
+/// Proposes the command that completes some work. After a rejection, the work is retried with a
+/// delay.
 async fn tell(cluster: &Cluster, node: NodeId, body: CommandBody) {
     let command = body.name();
     if let Err(rejection) = cluster.propose(body).await {
         tracing::info!(node.id = %node, command, %rejection, "command rejected");
-        tokio::time::sleep(AGAIN_AFTER).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
@@ -84,9 +86,10 @@ async fn claim(cluster: &Cluster, node: NodeId) {
     tell(cluster, node, CommandBody::ClaimNode { node, conductor, incarnation }).await;
 }
 
-/// Lets go of a node. The work on it was stopped just now; what it had sent to the BMC may still be under way.
+/// Releases a node after a delay, because BMC requests of its cancelled work may still be in
+/// flight.
 async fn release(cluster: &Cluster, node: NodeId, epoch: Epoch) {
-    tokio::time::sleep(ORDER_LIMIT).await;
+    tokio::time::sleep(IN_FLIGHT_GRACE).await;
     tell(cluster, node, CommandBody::ReleaseNode { node, epoch: epoch.0 }).await;
 }
 

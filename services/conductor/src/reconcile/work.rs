@@ -1,6 +1,6 @@
-//! Keeping the right work in progress: what the state asks for, no more and no less.
+//! Keeps exactly the work running that the state requires.
 //!
-//! The rules are [`bessemer_domain::process::workload`]'s; here its runs are tasks.
+//! [`bessemer_domain::process::workload`] has the rules; this module executes its runs as tasks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,11 +26,12 @@ use crate::metrics::Metrics;
 use crate::progress::ProgressBoard;
 use crate::traces::Traces;
 
-/// How often it is told who waits in line.
-const TELL_EVERY: Duration = Duration::from_millis(500);
+/// The interval at which queue positions are reported.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// So many of each line are told; who comes after them waits long enough not to count.
-const PLACES_TOLD: usize = 500;
+/// Only this many positions of each queue are reported. Later nodes wait too long for theirs to
+/// matter.
+const POSITIONS_MAX: usize = 500;
 
 /// The work in progress on this conductor's nodes.
 pub(crate) struct Work {
@@ -42,7 +43,7 @@ pub(crate) struct Work {
     workload: Workload,
     traces: Traces,
     tasks: JoinSet<(NodeId, RunId)>,
-    /// How each task is stopped.
+    /// The cancellation token of each task.
     stops: HashMap<RunId, CancellationToken>,
 }
 
@@ -68,11 +69,11 @@ impl Work {
         }
     }
 
-    /// Runs until the changes end. While the lease is not held, nothing is in progress: another conductor may be at
-    /// the same nodes.
+    /// Runs until `changes` closes. No work runs without the lease, because another conductor may
+    /// have the nodes.
     pub(crate) async fn run(mut self, mut changes: mpsc::Receiver<Vec<Touched>>) {
         let mut lease = self.cluster.lease.clone();
-        let mut tell = interval(TELL_EVERY);
+        let mut tell = interval(REPORT_INTERVAL);
         tell.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -86,7 +87,7 @@ impl Work {
                     }
                 }
                 Ok(()) = lease.changed() => self.reconsider(&[]),
-                _ = tell.tick() => self.tell_places(),
+                _ = tell.tick() => self.report_positions(),
             }
         }
     }
@@ -98,7 +99,7 @@ impl Work {
             tracing::info!(held, "lease changed");
         }
         if lease_changed && !held {
-            // Their agents look for whoever drives the nodes now.
+            // The agents then look up their nodes' current conductors.
             self.sessions.end_all();
         }
         if lease_changed || touched.contains(&Touched::Every) {
@@ -106,26 +107,26 @@ impl Work {
             let nodes: Vec<_> = state.nodes().map(|node| node.id).collect();
             let gone: Vec<_> =
                 self.workload.nodes().filter(|id| state.node(*id).is_none()).collect();
-            nodes.into_iter().chain(gone).for_each(|node| self.look_at(node));
+            nodes.into_iter().chain(gone).for_each(|node| self.reconcile_node(node));
             return;
         }
         for touched in touched {
             if let Touched::Node(node) = touched {
-                self.look_at(*node);
+                self.reconcile_node(*node);
             }
         }
     }
 
-    /// Makes what is running agree with what the state asks for, also on the nodes whose turn comes by that.
-    fn look_at(&mut self, id: NodeId) {
+    /// Reconciles a node's work with the state, and then that of any node that gets the freed slot.
+    fn reconcile_node(&mut self, id: NodeId) {
         let mut next = Some(id);
         while let Some(id) = next {
-            next = self.look_at_one(id);
+            next = self.reconcile_one(id);
         }
     }
 
-    /// The node whose turn has come by that.
-    fn look_at_one(&mut self, id: NodeId) -> Option<NodeId> {
+    /// Returns the queued node that gets a freed slot, if any.
+    fn reconcile_one(&mut self, id: NodeId) -> Option<NodeId> {
         let state = self.cluster.replica.state();
         self.traces.follow(&state, id, &self.cluster.own.id);
         let difference = self.workload.reconsider(&state, id);
@@ -145,11 +146,11 @@ impl Work {
         difference.next
     }
 
-    fn tell_places(&self) {
+    fn report_positions(&self) {
         let waiting = self.workload.positions(1).map(|first| first.waiting).sum();
         self.metrics.work(self.workload.busy(), waiting);
         let state = self.cluster.replica.state();
-        let told = self.workload.positions(PLACES_TOLD).filter_map(|place| {
+        let told = self.workload.positions(POSITIONS_MAX).filter_map(|place| {
             let (.., planned) = state.node(place.node)?.current_step()?;
             Some((place.node, in_line(place, &planned.step)))
         });

@@ -8,32 +8,27 @@ use bessemer_runtime::monitor;
 use bessemer_runtime::tls::{InvalidTls, InvalidUrl};
 use bessemer_secrets::InvalidKeyRing;
 
-/// A conductor that cannot be started.
+/// An error that prevents a conductor from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A value of the configuration.
+    /// A configuration value is invalid.
     #[error(transparent)]
     Invalid(#[from] bessemer_domain::Invalid),
-    /// An address of the configuration.
+    /// A configured address is invalid.
     #[error("{field}: {source}")]
-    Address {
-        /// The field.
-        field: &'static str,
-        /// Why.
-        source: InvalidUrl,
-    },
-    /// It listens on all addresses of its host, and nothing says by which of them others reach it.
+    Address { field: &'static str, source: InvalidUrl },
+    /// A listener has a wildcard address, and no advertised address is configured.
     #[error("{field} is missing: {listen} is all addresses of this host, and others need one")]
     Unadvertised {
-        /// The field that would say it.
+        /// The missing field.
         field: &'static str,
-        /// Where it listens.
+        /// The listen address.
         listen: SocketAddr,
     },
-    /// The keys of secrets cannot be used.
+    /// The sealing keys are invalid.
     #[error(transparent)]
     Keys(#[from] InvalidKeyRing),
-    /// The certificates cannot be used, or there are none where there must be.
+    /// The certificates are invalid, or required and missing.
     #[error(transparent)]
     Tls(#[from] InvalidTls),
     /// The deploy ramdisk for network boot cannot be used.
@@ -42,28 +37,25 @@ pub enum StartError {
     /// Another setting that cannot be used.
     #[error("configuration: {0}")]
     Setting(String),
-    /// The address to listen on.
+    /// A listen address cannot be bound.
     #[error("cannot listen on {address}")]
     Listen {
-        /// As configured.
+        /// The configured address.
         address: SocketAddr,
-        /// Why.
         #[source]
         source: std::io::Error,
     },
-    /// A file that the configuration names.
+    /// A file that the configuration names cannot be read.
     #[error(transparent)]
     File(#[from] bessemer_runtime::config::ConfigError),
-    /// A secret that is none.
+    /// The URL signing key is too weak.
     #[error("signed_urls.key_file {path} cannot be used")]
     WeakSecret {
-        /// The file.
         path: PathBuf,
-        /// Why.
         #[source]
         source: WeakSecret,
     },
-    /// The address for metrics.
+    /// The metrics address cannot be bound.
     #[error(transparent)]
     Metrics(#[from] monitor::ListenError),
 }

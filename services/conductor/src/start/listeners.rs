@@ -1,4 +1,4 @@
-//! Where the conductor is reached: by agents and members, by BMCs, by monitoring.
+//! The conductor's listeners: for agents and members, for BMCs, and for monitoring.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -52,23 +52,23 @@ pub(super) struct Handlers {
     pub(super) metrics: Metrics,
 }
 
-/// All that it listens at.
+/// The bound sockets.
 pub(crate) struct Listeners {
-    /// How it speaks, with those who call it and with those that it calls.
+    /// The transport for incoming and outgoing connections.
     pub(crate) transport: Transport,
-    /// Where agents open their sessions.
+    /// The bound address for agent sessions.
     pub(crate) address: SocketAddr,
     agents: TcpListener,
-    /// What BMCs and firmware fetch.
+    /// The file server for BMCs and firmware.
     files: Option<Files>,
     monitoring: Option<(TcpListener, SocketAddr)>,
 }
 
 impl Listeners {
-    /// Takes all addresses of the configuration.
+    /// Binds all configured addresses.
     ///
     /// # Errors
-    /// [`StartError`] when one is taken.
+    /// [`StartError`] if one cannot be bound.
     pub(crate) async fn bind(
         config: &Config,
         transport: Transport,
@@ -82,12 +82,12 @@ impl Listeners {
         Ok(Self { transport, address, agents, files, monitoring })
     }
 
-    /// Where metrics and health are served, if they are.
+    /// The bound address for metrics and health checks, if enabled.
     pub(crate) fn metrics_address(&self) -> Option<SocketAddr> {
         self.monitoring.as_ref().map(|(_, address)| *address)
     }
 
-    /// Where BMCs fetch what is served to them, if anything is.
+    /// The base URL of the file server, if enabled.
     pub(crate) fn http_url(&self) -> Option<String> {
         self.files.as_ref().map(|files| files.url.clone())
     }
@@ -98,7 +98,8 @@ impl Listeners {
         Some((files.url.clone(), files.https.as_ref()?.1.clone()))
     }
 
-    /// The deploy ISO of machines that name none: as configured, else the one that is served here, if there is one.
+    /// The default deploy ISO: the configured one, or else the one that this conductor serves, if
+    /// any.
     pub(crate) fn deploy_iso(&self, configured: Option<String>) -> Option<String> {
         let served = || {
             let files = self.files.as_ref()?;
@@ -107,12 +108,12 @@ impl Listeners {
         configured.or_else(served)
     }
 
-    /// Where agents are told to go: as configured, else where it listens.
+    /// The URL that agents are given: the configured one, or else the bound address.
     pub(crate) fn advertised(&self, configured: Option<String>) -> String {
         configured.unwrap_or_else(|| format!("{}://{}", self.transport.scheme(), self.address))
     }
 
-    /// Serves all of them, for ever.
+    /// Returns a future that serves each listener.
     pub(super) fn serve(self, handlers: Handlers) -> Vec<BoxFuture<'static, ()>> {
         let guard = handlers.guard.clone();
         let readings = Arc::clone(&handlers.bmc_requests.readings);
@@ -137,20 +138,20 @@ impl Listeners {
     }
 }
 
-/// What BMCs and firmware fetch.
+/// The file server for BMCs and firmware.
 struct Files {
     listener: Listener,
-    /// As they reach it.
+    /// The advertised base URL.
     url: String,
     /// The second listener, and its URL.
     https: Option<(Listener, String)>,
     ramdisk: Option<DeployRamdisk>,
 }
 
-/// What the conductor speaks. What BMCs fetch is another matter, which its own field decides.
+/// The conductor's transport. `http.insecure` exempts the file server from it.
 ///
 /// # Errors
-/// [`StartError::Tls`] when the certificates cannot be used, or others could reach an address without any.
+/// [`StartError::Tls`] if the certificates are invalid, or a non-loopback listener has none.
 pub(crate) fn transport(config: &Config) -> Result<Transport, StartError> {
     let for_bmcs = config.http.as_ref().filter(|http| !http.insecure).map(|http| http.listen);
     Ok(config.tls.service(&[
@@ -160,11 +161,11 @@ pub(crate) fn transport(config: &Config) -> Result<Transport, StartError> {
     ])?)
 }
 
-/// Whether others can go where they will be told to.
+/// Validates the advertised addresses.
 ///
 /// # Errors
-/// [`StartError::Address`] when that is no URL, or one of another scheme; [`StartError::Unadvertised`] when nothing says
-/// where it is.
+/// [`StartError::Address`] for an invalid URL or a wrong scheme; [`StartError::Unadvertised`] if a
+/// wildcard listener has no advertised address.
 pub(crate) fn check_advertised(config: &Config, transport: &Transport) -> Result<(), StartError> {
     let field = "advertised_address";
     if let Some(url) = &config.advertised_address {
@@ -184,7 +185,7 @@ pub(crate) fn check_advertised(config: &Config, transport: &Transport) -> Result
     Ok(())
 }
 
-/// Where BMCs fetch what they show to machines, and firmware what it boots.
+/// Binds the server for virtual media and network boot files.
 async fn listen_for_bmcs(
     http: Option<&HttpConfig>,
     transport: &Transport,
@@ -314,7 +315,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_iso_that_is_served_is_for_machines_that_name_none() {
+    async fn uses_served_iso_as_default() {
         let ramdisk = tempfile::tempdir().unwrap();
         for name in ["vmlinuz", "initramfs.zst", "cmdline"] {
             std::fs::write(ramdisk.path().join(name), "quiet").unwrap();
@@ -329,7 +330,7 @@ mod tests {
         let configured = Some("http://images.example/site.iso".to_owned());
         assert_eq!(behind.deploy_iso(configured.clone()), configured);
 
-        // It is there indeed.
+        // The advertised URL serves the ISO.
         let listeners = listeners(ramdisk.path(), None).await;
         let iso = listeners.deploy_iso(None).unwrap();
         let Files { listener, url, ramdisk: served, .. } = listeners.files.unwrap();

@@ -63,9 +63,9 @@ fn permit_key(config: &SignedUrlsConfig) -> Result<PermitKey, StartError> {
 /// A running conductor.
 #[derive(Debug)]
 pub struct Handle {
-    /// Where agents open their sessions.
+    /// The bound address for agent sessions.
     pub address: SocketAddr,
-    /// Where metrics and health are served, if they are.
+    /// The bound address for metrics and health checks, if enabled.
     pub metrics_address: Option<SocketAddr>,
     tasks: JoinSet<()>,
     stop: CancellationToken,
@@ -77,8 +77,9 @@ impl Handle {
         self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(task.boxed()).map(drop));
     }
 
-    /// Waits until it has stopped: after its token was cancelled, or because a part of it ended. That is a defect, or
-    /// another process has its name; no part goes on without the others.
+    /// Waits until the conductor has stopped, because its token was cancelled or one of its tasks
+    /// ended. A task ends only through a bug or because another process has the conductor's name,
+    /// and then all others are stopped.
     pub async fn stopped(mut self) {
         self.tasks.join_next().await;
         self.stop.cancel();
@@ -86,7 +87,7 @@ impl Handle {
     }
 }
 
-/// What a configuration makes, before anything listens.
+/// The components that are built from the configuration before any address is bound.
 struct Parts {
     id: ConductorId,
     transport: Transport,
@@ -135,7 +136,7 @@ impl Parts {
     }
 }
 
-/// Looks at a configuration, and at the files that it names, as [`start`] does, and starts nothing.
+/// Validates a configuration and the files that it names as [`start`] does, but starts nothing.
 ///
 /// # Errors
 /// As [`start`].
@@ -171,11 +172,11 @@ fn boot_files(
     }
 }
 
-/// Starts a conductor. `runner` starts the agents of `fake` machines; it is used only if the configuration has them.
+/// Starts a conductor. `runner` starts the agents of `fake` machines, if those are configured.
 ///
 /// # Errors
-/// [`StartError`] when the configuration is wrong or the address is taken. A cluster that cannot be reached is no
-/// error: it is tried for ever.
+/// [`StartError`] if the configuration is invalid or an address is in use. An unreachable cluster
+/// is not an error, and is retried indefinitely.
 pub async fn start(
     config: Config,
     runner: AgentRunner,

@@ -12,7 +12,7 @@ use crate::bmc::sensors::{Readings, SensorMetrics};
 use crate::cluster::Cluster;
 use crate::metrics::Metrics;
 
-/// The conductor's metrics, and whether it is ready: it holds its lease, without which it does nothing.
+/// The conductor's metrics and readiness check. It is ready while it holds its lease.
 pub(crate) fn monitor(
     cluster: &Cluster,
     metrics: Metrics,

@@ -1,4 +1,4 @@
-//! Steps that the agent does: dispatch, attach, follow, and outlive lost sessions.
+//! Runs tasks on the agent, and reattaches to them after a lost session.
 
 use std::time::Duration;
 
@@ -22,8 +22,8 @@ use bessemer_domain::model::node::StepKind;
 
 const POWER_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Has the agent do a task to its end, whatever becomes of sessions meanwhile. An agent that is gone for good is
-/// replaced by booting the machine anew; the new one resumes what is on the disk.
+/// Runs a task to completion, across lost sessions. If the agent does not return, the machine is
+/// rebooted, and the new agent resumes from the disk's contents.
 pub(super) async fn perform(
     context: &Context,
     job: &Job,
@@ -34,7 +34,8 @@ pub(super) async fn perform(
     perform_newest(context, job, resume, task).await
 }
 
-/// [`perform`] for a task that may change in where things are, not in what is to be done: the agent is told at once.
+/// [`perform`] for a task whose source locations may change. Changes are sent to the agent
+/// immediately.
 pub(super) async fn perform_newest(
     context: &Context,
     job: &Job,
@@ -49,7 +50,7 @@ pub(super) async fn perform_newest(
         loop {
             let newest = task.borrow_and_update().clone();
             let started = send(context, job, &session, resume, newest, &policy).await?;
-            // Whoever answers next may find work half done.
+            // The next agent may find the work partly done.
             resume = true;
             let Some(updates) = started else {
                 break;
@@ -62,11 +63,11 @@ pub(super) async fn perform_newest(
                 Ok(()) = task.changed() => {}
             }
         }
-        job.note_trouble("the agent's session ended; waiting for it to come back".to_owned());
+        job.note_retry("the agent's session ended; waiting for it to come back".to_owned());
     }
 }
 
-/// Follows a task to its end; none when the session ends first.
+/// Follows a task to completion. Returns `None` if the session ends first.
 pub(super) async fn follow(
     context: &Context,
     job: &Job,
@@ -93,8 +94,7 @@ pub(super) async fn follow(
     }
 }
 
-/// Has the disks flushed before the power goes. Once the machine is off there is nothing left to flush: a predecessor
-/// got that far.
+/// Flushes the disks before a power-off. If the machine is already off, a predecessor has done so.
 pub(super) async fn sync(context: &Context, job: &Job, resume: bool) -> Result<(), Failure> {
     if follows_power_off(&node_of(context, job)?)
         || (resume && was_powered_off(context, job).await?)
@@ -115,11 +115,12 @@ pub(super) fn follows_power_off(node: &Node) -> bool {
     last.is_some_and(|step| matches!(step.kind(), StepKind::PowerOff(_)))
 }
 
-/// Whether a predecessor has powered the machine off. BMCs take seconds to do that, so the power is polled until the agent returns.
+/// Whether a predecessor has powered the machine off. BMCs take seconds to do that, so the power is
+/// polled until the agent returns.
 async fn was_powered_off(context: &Context, job: &Job) -> Result<bool, Failure> {
     let bmc = bmc(context, job)?;
     let deadline = Instant::now() + boot_agent::RETURN_LIMIT;
-    while job.persist(async || bmc.is_on().await).await? {
+    while job.retry(async || bmc.is_on().await).await? {
         let agent_returns = timeout(POWER_POLL_INTERVAL, context.agents.connected(job.node));
         if Instant::now() >= deadline || agent_returns.await.is_ok() {
             return Ok(false);
@@ -128,7 +129,7 @@ async fn was_powered_off(context: &Context, job: &Job) -> Result<bool, Failure> 
     Ok(true)
 }
 
-/// An agent that answers with something else than what was asked.
+/// The failure for a result of the wrong type.
 pub(super) fn unexpected(job: &Job, result: Option<&TaskResult>) -> Failure {
     Failure::new(Reason::AgentProtocol, format!("the agent answered {} with {result:?}", job.step))
 }

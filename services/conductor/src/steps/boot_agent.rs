@@ -1,4 +1,4 @@
-//! Getting an agent to run on the machine and call back.
+//! Boots the agent, and waits for it to connect.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -31,10 +31,11 @@ const SELF_TEST_INTERVAL: Duration = Duration::from_secs(20);
 /// More requests than it takes to start a machine.
 const START_REQUESTS: u32 = 30;
 
-/// How long an agent that a predecessor may have booted has to come back: it looks up again within seconds.
+/// Timeout for an agent that a predecessor may have booted to reconnect. Agents repeat their lookup
+/// within seconds.
 pub(super) const RETURN_LIMIT: Duration = Duration::from_secs(15);
 
-/// The node's session. A machine whose agent does not show up within `patience` is booted into a new one.
+/// The node's session. Boots a new agent if none connects within `patience`.
 pub(super) async fn connected(
     context: &Context,
     job: &Job,
@@ -82,7 +83,7 @@ pub(super) async fn booted(context: &Context, job: &Job) -> Result<Session, Fail
         if has_called_back
             && timeout(RETURN_LIMIT, context.agents.connected(job.node)).await.is_err()
         {
-            job.note_trouble("the agent has not returned; power-cycling the machine".to_owned());
+            job.note_retry("the agent has not returned; power-cycling the machine".to_owned());
             boot(context, job).await?;
         }
         Ok(())
@@ -96,7 +97,7 @@ pub(super) async fn booting(context: &Context, job: &Job) -> Result<Option<Sessi
     let arrived =
         Box::pin(boot_wait::watch(context, job, context.agents.connected(job.node))).await?;
     if let Err(evidence) = &arrived {
-        job.note_trouble(format!("no agent called back in time; {}", evidence.explanation()));
+        job.note_retry(format!("no agent called back in time; {}", evidence.explanation()));
     }
     Ok(arrived.ok())
 }
@@ -112,7 +113,7 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<bool, Failure> 
                 "gave up on {} after {} s while waiting for the BMC to start the machine; last: {}",
                 job.step,
                 limit.as_secs(),
-                job.trouble().unwrap_or_default()
+                job.last_error().unwrap_or_default()
             );
             Failure::new(Reason::TimedOut, message)
         })??;
@@ -141,14 +142,16 @@ async fn power_cycle(context: &Context, job: &Job) -> Result<(), Failure> {
     }
     let own_iso = own_iso(context, job, &node).await?;
     let stays_on = bmc(context, job)?.stays_on();
-    // Only once the old agent has stopped: it would look up its node again, and bind the new one's token.
+    // Only once the old agent has stopped: it would look up its node again, and bind the new one's
+    // token.
     if !stays_on {
         super::hardware::stop_machine(context, job).await?;
         forget_agent(context, job).await?;
     }
     boot_settings::apply(context, job, Booting::Agent).await?;
     Box::pin(super::network::renew_boot_options(context, job)).await?;
-    // Made after that: an IPMI client states the recorded boot mode with every boot device.
+    // Created after the boot settings, because an IPMI client sends the recorded boot mode with
+    // every boot device.
     let bmc = bmc(context, job)?;
     // A machine that stays on still runs its old system, until its agent connects.
     if !stays_on {
@@ -156,8 +159,8 @@ async fn power_cycle(context: &Context, job: &Job) -> Result<(), Failure> {
     }
     let route = route(&node, own_iso.as_deref())?;
     context.boots.begin(job.node, Evidence::new(route, bmc_address(&node)));
-    // Again from the first, if the last fails: a BMC that was restarted in between holds no medium any more.
-    job.persist(async || {
+    // Retry the whole sequence, because a BMC that has restarted in between has lost its medium.
+    job.retry(async || {
         match &own_iso {
             Some(iso) => bmc.set_boot_iso(iso, None, is_persistent).await?,
             None => bmc.set_boot_device(device).await?,
@@ -217,7 +220,8 @@ async fn forget_agent(context: &Context, job: &Job) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The URL of the node's own deploy ISO, with its static network and a new boot token; `None` if it boots another.
+/// The URL of the node's own deploy ISO, with its static network and a new boot token; `None` if it
+/// boots another.
 async fn own_iso(context: &Context, job: &Job, node: &Node) -> Result<Option<String>, Failure> {
     if let Some(url) = &context.settings.http_url
         && Part::of_agent(node).iter().any(|it| it.0 == Part::Iso)

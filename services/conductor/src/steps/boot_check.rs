@@ -32,11 +32,12 @@ pub(super) async fn prepared_disk(
     };
     let request = prepare_request(context, &node, image_of(&deployment.spec)?)?;
     let image =
-        job.persist(async || context.images.prepare(job.trace, &request, &|_| {}).await).await?;
+        job.retry(async || context.images.prepare(job.trace, &request, &|_| {}).await).await?;
     disk_of(&node, image.boot)
 }
 
-/// Checks the deployment against what the agent found, before anything is written. Some BMCs accept a boot mode and ignore it.
+/// Checks the deployment against what the agent found, before anything is written. Some BMCs accept
+/// a boot mode and ignore it.
 pub(super) async fn before_write(
     context: &Context,
     job: &Job,
@@ -72,7 +73,8 @@ pub(super) async fn before_write(
     Ok(())
 }
 
-/// Checks an image that the agent fetched itself, which nobody could examine before. Returns the mode that it needs.
+/// Checks an image that the agent fetched itself, which nobody could examine before. Returns the
+/// mode that it needs.
 pub(super) fn after_write(
     node: &Node,
     report: &v1::WriteReport,

@@ -65,7 +65,8 @@ pub(super) async fn apply(context: &Context, job: &Job, booting: Booting) -> Res
     Ok(())
 }
 
-/// Whether an agent that was booted in `mode` runs with the settings that [`apply`] would choose for it.
+/// Whether an agent that was booted in `mode` runs with the settings that [`apply`] would choose
+/// for it.
 pub(super) async fn hold(
     context: &Context,
     job: &Job,
@@ -83,7 +84,8 @@ pub(super) async fn hold(
     Ok(deployment_mode(context, job, &node, mode).await?.is_none_or(|wanted| Some(wanted) == mode))
 }
 
-/// The mode is chosen for a deployment's first boot. Later boots repeat it: some BMCs forget it with a one-time override.
+/// The mode is chosen for a deployment's first boot. Later boots repeat it: some BMCs forget it
+/// with a one-time override.
 async fn deployment_mode(
     context: &Context,
     job: &Job,
@@ -112,7 +114,7 @@ pub(super) async fn set_mode(
         check_recordable(context, "boot mode")?;
     }
     let bmc = bmc(context, job)?;
-    match job.persist(async || bmc.set_boot_mode(mode).await).await {
+    match job.retry(async || bmc.set_boot_mode(mode).await).await {
         Ok(()) => {
             machine::record(
                 context,
@@ -121,7 +123,8 @@ pub(super) async fn set_mode(
             )
             .await
         }
-        // A BMC that knows no modes may well have a machine in this one. The agent reports how it booted.
+        // A BMC that knows no modes may well have a machine in this one. The agent reports how it
+        // booted.
         Err(failure)
             if current.is_none() && matches!(job.step, Step::Deploy | Step::PrepareImage) =>
         {
@@ -190,7 +193,7 @@ async fn enable_secure_boot(context: &Context, job: &Job) -> Result<(), Failure>
     machine::record(context, job, vec![MachineFact::SecureBoot(true, BootChangeCause::Deployment)])
         .await?;
     let bmc = bmc(context, job)?;
-    job.persist(async || bmc.change_firmware(FirmwareChange::SecureBoot(true)).await).await
+    job.retry(async || bmc.change_firmware(FirmwareChange::SecureBoot(true)).await).await
 }
 
 async fn disable_secure_boot(
@@ -203,8 +206,8 @@ async fn disable_secure_boot(
     }
     check_recordable(context, "Secure Boot setting")?;
     let bmc = bmc(context, job)?;
-    job.persist(async || bmc.change_firmware(FirmwareChange::SecureBoot(false)).await).await?;
-    if job.persist(|| bmc.system_info()).await?.secure_boot == Some(true) {
+    job.retry(async || bmc.change_firmware(FirmwareChange::SecureBoot(false)).await).await?;
+    if job.retry(|| bmc.system_info()).await?.secure_boot == Some(true) {
         // It is read again after the next start.
         return observe(context, job, Observation::SecureBootDeferred).await;
     }

@@ -88,7 +88,7 @@ where
             );
             return Err(Failure::new(Reason::TimedOut, message));
         }
-        job.note_trouble(format!(
+        job.note_retry(format!(
             "{awaited} within {seconds} s of power on or of the last progress; power-cycling the \
              machine; {explanation}. If the machine is only slow, raise {}",
             time.setting
@@ -125,7 +125,7 @@ pub(super) async fn watch<T>(
         arrived = arrival => {
             job.log(&format!("booted: {}", evidence(context, job).summary()));
             job.failed_boots.store(0, Ordering::Relaxed);
-            job.end_trouble();
+            job.clear_retry();
             deadline::allow(context, job, MARGIN).await;
             return Ok(Ok(arrived));
         }

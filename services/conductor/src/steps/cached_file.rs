@@ -6,7 +6,7 @@ use bessemer_wire::source_access;
 use reqwest::Response;
 
 use super::context::{Context, node_of};
-use super::job::{Job, Trouble};
+use super::job::{AttemptError, Job};
 use crate::http::boot_media;
 use crate::images;
 
@@ -16,7 +16,7 @@ pub(super) async fn open(
     job: &Job,
     url: &str,
     checksum: &str,
-) -> Result<(u64, Response), Trouble> {
+) -> Result<(u64, Response), AttemptError> {
     let node = node_of(context, job)?;
     let access = context.cluster.replica.look(|state| {
         let is_firmware = matches!(job.step, Step::Firmware(_));
@@ -37,9 +37,9 @@ pub(super) async fn read(
     job: &Job,
     file: &bessemer_proto::v1::Image,
     url: &str,
-) -> Result<(u64, Response), Trouble> {
+) -> Result<(u64, Response), AttemptError> {
     let client = images::http::client(&context.settings.transport)
-        .map_err(|error| Trouble::Passing(chain(&error)))?;
+        .map_err(|error| AttemptError::Transient(chain(&error)))?;
     let mut last = "no image cache serves it".to_owned();
     for cached in context.images.urls_for(job.plan, file) {
         match async { client.get(format!("{cached}/raw")).send().await?.error_for_status() }.await {
@@ -47,5 +47,5 @@ pub(super) async fn read(
             Err(error) => last = chain(&error),
         }
     }
-    Err(Trouble::Passing(format!("cannot read {url}: {last}")))
+    Err(AttemptError::Transient(format!("cannot read {url}: {last}")))
 }

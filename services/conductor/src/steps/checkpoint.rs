@@ -10,7 +10,7 @@ use bessemer_domain::{CommandBody, Reason};
 use bessemer_hardware::StagedTask;
 
 use super::context::{Context, bmc};
-use super::job::{Failure, Job, Trouble};
+use super::job::{AttemptError, Failure, Job};
 use crate::bmc::gate::Bmc;
 
 /// If the machine is on after this checkpoint, this step has started it.
@@ -106,7 +106,7 @@ pub(super) async fn staged<T: IntoIterator<Item = StagedTask>>(
 }
 
 /// Starts the machine after it was powered off, or resets one that has `disable_power_off`.
-pub(super) async fn start(context: &Context, job: &Job, bmc: &Bmc<'_>) -> Result<(), Trouble> {
+pub(super) async fn start(context: &Context, job: &Job, bmc: &Bmc<'_>) -> Result<(), AttemptError> {
     // The power state shows a successor whether a power-on was sent, but not whether a reset was.
     if bmc.stays_on() && bmc.is_running().await? {
         bmc.start(false).await?;
@@ -126,9 +126,9 @@ pub(super) async fn inherits_restart(context: &Context, job: &Job) -> Result<boo
         return Ok(false);
     }
     let bmc = bmc(context, job)?;
-    if job.persist(async || bmc.is_on().await).await? {
+    if job.retry(async || bmc.is_on().await).await? {
         return Ok(true);
     }
     tokio::time::sleep(BMC_LAG).await;
-    job.persist(async || bmc.is_on().await).await
+    job.retry(async || bmc.is_on().await).await
 }

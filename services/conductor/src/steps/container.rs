@@ -1,4 +1,4 @@
-//! Deploy interface `bootc`: which container is meant is looked up once, and the agent runs that one.
+//! Deploy interface `bootc`: resolves the container's digest once, and has the agent install it.
 
 use std::time::Duration;
 
@@ -24,7 +24,8 @@ use super::{agent_task, boot_agent, cached_file, read_back, survey};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Looks up which container the deployment's tag means. A conductor that takes over before that was recorded looks anew.
+/// Resolves the deployment's tag to a digest. A conductor that takes over before that is recorded
+/// resolves it again.
 pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let deployment = deployment_of(context, job)?;
     let image = image_of(&deployment.spec)?;
@@ -37,7 +38,7 @@ pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Fail
     let container = match deployment.container {
         Some(container) => container,
         None => pinned_from_proto(
-            job.persist(async || context.images.pin_container(&request).await).await?,
+            job.retry(async || context.images.pin_container(&request).await).await?,
         ),
     };
     // The next step stops the running system, so find out now whether the registry has an image
@@ -67,7 +68,7 @@ async fn check_image(
     job: &Job,
     request: &GetContainerManifestRequest,
 ) -> Result<(), Failure> {
-    let container = job.persist(async || context.images.container_manifest(request).await).await?;
+    let container = job.retry(async || context.images.container_manifest(request).await).await?;
     let Some(blob) = container.blobs.into_iter().next() else { return Ok(()) };
     let file = cache_blob(context, job, request, blob).await?;
     let read = async {
@@ -153,15 +154,15 @@ async fn install_task(context: &Context, job: &Job) -> Result<BootcInstallTask, 
     Ok(task)
 }
 
-/// Returns the manifest, and where each blob is. The registry is asked for the manifest every time, which checks the pull secret,
-/// but only for blobs that no cache has.
+/// Returns the manifest, and where each blob is. The registry is asked for the manifest every time,
+/// which checks the pull secret, but only for blobs that no cache has.
 async fn cache_blobs(
     context: &Context,
     job: &Job,
     deployment: CommandId,
     request: &GetContainerManifestRequest,
 ) -> Result<(Vec<u8>, Vec<ContainerBlob>), Failure> {
-    let container = job.persist(async || context.images.container_manifest(request).await).await?;
+    let container = job.retry(async || context.images.container_manifest(request).await).await?;
     let (count, mut blobs) = (container.blobs.len(), Vec::new());
     for blob in container.blobs {
         let message = format!("caching blob {} of {count}", blobs.len() + 1);
@@ -194,7 +195,7 @@ async fn cache_blob(
         access: request.access.clone(),
         ..PrepareImageRequest::default()
     };
-    job.persist(async || context.images.prepare(job.trace, &prepare, &|_| {}).await).await
+    job.retry(async || context.images.prepare(job.trace, &prepare, &|_| {}).await).await
 }
 
 /// The source without scheme and digest; empty if it has a digest and no tag.

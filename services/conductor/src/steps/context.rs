@@ -1,4 +1,4 @@
-//! What a step can use.
+//! The dependencies of steps.
 
 use std::sync::Arc;
 

@@ -61,7 +61,7 @@ fn time_for_bmc(context: &Context, job: &Job) -> Duration {
     };
     // The first request gets its whole timeout, so that the step has an error to report.
     let first = (timeout + EXTENSION_MIN).saturating_sub(job.step.limit());
-    let first = if job.trouble().is_none() { first } else { Duration::ZERO };
+    let first = if job.last_error().is_none() { first } else { Duration::ZERO };
     first + job.deadline.lock().bmc_time.min(timeout * SLOW_REQUESTS_MAX)
 }
 

@@ -27,11 +27,11 @@ use crate::agent::sessions::{Session, recordable_inventory};
 /// disks one by one take half of it.
 const APPEAR_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The same for a simulated machine, whose disks are files.
+/// The timeout for a simulated machine, whose disks are files.
 const SIMULATED_APPEAR_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The inventory to record. A plan that erases needs all disks: one that is missed keeps its data. Other plans do without a
-/// missing disk, but only an inspection may make the node forget it.
+/// The inventory to record. A plan that erases needs all disks: one that is missed keeps its data.
+/// Other plans do without a missing disk, but only an inspection may make the node forget it.
 pub(super) async fn inventory(
     context: &Context,
     job: &Job,

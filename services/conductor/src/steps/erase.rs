@@ -16,7 +16,7 @@ use bessemer_proto::v1::{EraseDevicesMetadataTask, EraseDevicesTask, EraseReport
 use bessemer_wire::erasure::medium_from_proto;
 
 use super::context::{Context, bmc, node_of, observe, read};
-use super::job::{Failure, Job, Trouble};
+use super::job::{AttemptError, Failure, Job};
 use super::{agent_task, read_back, survey};
 use crate::bmc::hidden::unreported;
 use crate::bmc::storage::Storage;
@@ -101,10 +101,10 @@ async fn storage(context: &Context, job: &Job, minimum: Option<Level>) -> Result
     let read = async {
         let bmc = bmc(context, job)?;
         let listed = if job.step == Step::EraseDevices {
-            job.persist(|| bmc.storage()).await?
+            job.retry(|| bmc.storage()).await?
         } else {
             let failure =
-                |error| Failure::new(Reason::Hardware, Trouble::from(error).into_message());
+                |error| Failure::new(Reason::Hardware, AttemptError::from(error).into_message());
             bmc.storage().await.map_err(failure)?
         };
         Ok(Storage { volumes: listed.volumes, drives: listed.drives })
@@ -113,7 +113,8 @@ async fn storage(context: &Context, job: &Job, minimum: Option<Level>) -> Result
         return read.await;
     }
     tokio::time::timeout(STORAGE_TIMEOUT, read).await.map_err(|_| {
-        let cause = job.trouble().unwrap_or_else(|| "the BMC did not list them in time".to_owned());
+        let cause =
+            job.last_error().unwrap_or_else(|| "the BMC did not list them in time".to_owned());
         Failure::new(Reason::Hardware, cause)
     })?
 }

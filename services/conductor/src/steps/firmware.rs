@@ -1,5 +1,6 @@
-//! Steps that the BMC does: the machine's firmware and its settings. The firmware takes most of it while the machine starts, so each
-//! of them restarts it, into the agent where one is to run, and leaves it on: firmware may still be at work.
+//! BMC steps for firmware and BIOS settings. Most changes apply during a boot, so each step
+//! restarts the machine, into the agent if one is expected. It leaves the machine on, because the
+//! firmware may still be working.
 
 use std::time::Duration;
 
@@ -18,8 +19,9 @@ use super::job::{Failure, Job};
 use super::{boot_settings, checkpoint, machine, read_back, universal, update, volumes};
 use crate::bmc::gate::Bmc;
 
-/// How long an inspection waits for a BMC to tell of the firmware: some take a second for each of a hundred parts.
-const TELL_LIMIT: Duration = Duration::from_secs(180);
+/// Timeout for an inspection to read the firmware inventory. Some BMCs take a second for each of a
+/// hundred components.
+const INVENTORY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The time for the firmware to start, where no agent shows that it has.
 const RESET_TIMEOUT: Duration = Duration::from_secs(300);
@@ -44,7 +46,7 @@ pub(super) async fn run(
         }
         Some(FirmwareStep::ApplyRaid(apply)) => return volumes::apply(context, job, &apply).await,
         Some(FirmwareStep::ResetBmc { restart, clear_jobs }) => {
-            let maintain = async |upkeep| job.persist(|| bmc.maintain(upkeep)).await;
+            let maintain = async |upkeep| job.retry(|| bmc.maintain(upkeep)).await;
             if restart {
                 checkpoint::once(context, job, "bmc_restarted", maintain(Upkeep::Restart)).await?;
             }
@@ -63,23 +65,24 @@ pub(super) async fn run(
         }
     }
     machine::observe(context, job).await?;
-    let firmware = job.persist(async || bmc.firmware().await).await?;
-    let firmware = recorded(context, &bmc, firmware, Instant::now() + TELL_LIMIT).await;
-    let on = job.persist(async || bmc.is_on().await).await?;
+    let firmware = job.retry(async || bmc.firmware().await).await?;
+    let firmware = recorded(context, &bmc, firmware, Instant::now() + INVENTORY_TIMEOUT).await;
+    let on = job.retry(async || bmc.is_on().await).await?;
     let power = if on { PowerState::On } else { PowerState::Off };
     Ok(StepResult::Firmware { firmware, power })
 }
 
-/// What an inspection records of the firmware; none where the BMC tells nothing, which ends no inspection.
+/// The firmware to record in an inspection. `None` if the BMC reports none, which does not fail the
+/// inspection.
 pub(super) async fn inspected(context: &Context, job: &Job) -> Option<Firmware> {
     let bmc = bmc(context, job).ok()?;
-    let looked = timeout(TELL_LIMIT, job.persist(async || bmc.firmware().await)).await;
+    let looked = timeout(INVENTORY_TIMEOUT, job.retry(async || bmc.firmware().await)).await;
     match looked {
         Ok(Ok(firmware)) => {
             if firmware == hardware::Firmware::default() {
                 None
             } else {
-                Some(recorded(context, &bmc, firmware, Instant::now() + TELL_LIMIT).await)
+                Some(recorded(context, &bmc, firmware, Instant::now() + INVENTORY_TIMEOUT).await)
             }
         }
         Ok(Err(Failure { message, .. })) => {
@@ -87,7 +90,7 @@ pub(super) async fn inspected(context: &Context, job: &Job) -> Option<Firmware> 
             None
         }
         Err(_) => {
-            tracing::warn!(node.id = %job.node, limit_seconds = TELL_LIMIT.as_secs(), "firmware not read in time");
+            tracing::warn!(node.id = %job.node, limit_seconds = INVENTORY_TIMEOUT.as_secs(), "firmware not read in time");
             None
         }
     }
@@ -100,18 +103,18 @@ async fn change(
     bmc: &Bmc<'_>,
     change: FirmwareChange<'_>,
 ) -> Result<(), Failure> {
-    checkpoint::once(context, job, "sent", job.persist(|| bmc.change_firmware(change))).await?;
+    checkpoint::once(context, job, "sent", job.retry(|| bmc.change_firmware(change))).await?;
     universal::reboot(context, job).await.map(drop)
 }
 
-/// Sets what differs, and waits until the BIOS shows it.
+/// Changes the settings that differ, and waits until the BIOS shows them.
 async fn apply(
     context: &Context,
     job: &Job,
     bmc: &Bmc<'_>,
     wanted: &JsonMap,
 ) -> Result<(), Failure> {
-    let found = job.persist(async || bmc.firmware().await).await?.bios;
+    let found = job.retry(async || bmc.firmware().await).await?.bios;
     if let Some(unknown) = wanted.keys().find(|name| !found.contains_key(*name)) {
         let message = format!(
             "the machine's BIOS has no setting `{unknown}` among its {}; `bessemer node firmware` lists them",
@@ -138,7 +141,7 @@ async fn apply(
 /// Unchanged settings prove nothing, because they may have been the defaults.
 async fn reset_bios(context: &Context, job: &Job, bmc: &Bmc<'_>) -> Result<(), Failure> {
     let digest = || async {
-        let settings = told(job.persist(|| bmc.firmware()).await?).bios;
+        let settings = told(job.retry(|| bmc.firmware()).await?).bios;
         Ok::<_, Failure>(vec![hex::encode(Sha256::digest(Value::Object(settings).to_string()))])
     };
     let before = checkpoint::remember(context, job, "before", digest()).await?;
@@ -160,7 +163,7 @@ async fn reset_bios(context: &Context, job: &Job, bmc: &Bmc<'_>) -> Result<(), F
     Ok(())
 }
 
-/// The first setting that is not as wanted, in words.
+/// Describes the first setting that differs from the request.
 fn difference(wanted: &JsonMap, found: &JsonMap) -> Option<String> {
     let (name, value) = wanted.iter().find(|(name, value)| found.get(*name) != Some(value))?;
     if redact::is_bios_password(name, value) {

@@ -16,10 +16,12 @@ const DEFAULT_TIMEOUT_SECONDS: u32 = 1800;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// After the BMC's report, the time that cloud-init still gets for its call, which brings the address.
+/// After the BMC's report, the time that cloud-init still gets for its call, which brings the
+/// address.
 const GRACE: Duration = Duration::from_secs(180);
 
-/// Refuses a plan whose system would have nobody to call. It trusts no authority of ours.
+/// Refuses a plan whose system could not report in. That needs plain HTTP, because it does not
+/// trust the cluster's CA.
 pub(super) async fn check(context: &Context, job: &Job, node: &Node) -> Result<(), Failure> {
     let waits = deploy_plan(node)
         .iter()
@@ -66,7 +68,8 @@ pub(super) async fn wait(
     Ok(StepResult::Done)
 }
 
-/// Ends when the boot progress changes to a running system. One that says so from the start may be left from the deploy ramdisk.
+/// Returns when the boot progress changes to a running system. If it starts with that value, it may
+/// be left from the deploy ramdisk.
 async fn os_started(context: &Context, job: &Job) {
     let mut was_booting = checkpoint::find(context, job, "booting").is_some();
     loop {

@@ -1,4 +1,4 @@
-//! Steps that only the BMC does.
+//! Steps that use only the BMC.
 
 use bessemer_domain::Reason;
 use bessemer_domain::model::node::{PowerState, StepResult};
@@ -7,28 +7,28 @@ use bessemer_runtime::chain;
 
 use super::boot_settings::{self, Booting};
 use super::context::{Context, bmc, node_of};
-use super::job::{Failure, Job, Trouble};
+use super::job::{AttemptError, Failure, Job};
 use super::{checkpoint, next_boot, read_back};
 use crate::bmc::gate::Medium;
 use crate::bmc::identity::BmcError;
 use crate::bmc::{false_off, stop};
 
-impl From<HardwareError> for Trouble {
+impl From<HardwareError> for AttemptError {
     fn from(error: HardwareError) -> Self {
         let message = chain(&error);
         if error.is_retryable() {
-            Self::Passing(message)
+            Self::Transient(message)
         } else {
-            Self::Final(Failure::new(Reason::Hardware, message))
+            Self::Permanent(Failure::new(Reason::Hardware, message))
         }
     }
 }
 
-impl From<BmcError> for Trouble {
+impl From<BmcError> for AttemptError {
     fn from(error: BmcError) -> Self {
         match error {
             BmcError::Hardware(error) => error.into(),
-            BmcError::Flashing(_) | BmcError::StillRunning => Self::Passing(error.to_string()),
+            BmcError::Flashing(_) | BmcError::StillRunning => Self::Transient(error.to_string()),
             BmcError::IdentityLost(message) => {
                 Self::Brief(Failure::new(Reason::MachineChanged, message))
             }
@@ -44,7 +44,7 @@ impl From<BmcError> for Trouble {
 pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
     stop_machine(context, job).await?;
-    let is_on = bmc.stays_on() && job.persist(|| bmc.is_running()).await?;
+    let is_on = bmc.stays_on() && job.retry(|| bmc.is_running()).await?;
     Ok(StepResult::Power(if is_on { PowerState::On } else { PowerState::Off }))
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult
 pub(super) async fn stop_machine(context: &Context, job: &Job) -> Result<(), Failure> {
     let bmc = bmc(context, job)?;
     let may_run = false_off::may_run(&node_of(context, job)?);
-    job.persist(|| Box::pin(stop::power_off(&bmc, &*context.agents, job.node, may_run))).await
+    job.retry(|| Box::pin(stop::power_off(&bmc, &*context.agents, job.node, may_run))).await
 }
 
 /// Ejects the medium of a machine that was stopped. A failure becomes a note of the step.
@@ -63,19 +63,19 @@ pub(super) async fn eject(context: &Context, job: &Job) -> Result<(), Failure> {
     }
 }
 
-/// Boots what was deployed. Not what the boot device was set to last: when an agent was lost between that and here, the
-/// machine was booted into another one, from the ramdisk.
+/// Boots the deployed system. The boot device is set again, because a lost agent may have been
+/// rebooted from the ramdisk since it was last set.
 pub(super) async fn boot_instance(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let mut awaited = next_boot::inherited(context, job);
     if !checkpoint::inherits_restart(context, job).await? {
         boot_settings::apply(context, job, Booting::Instance).await?;
         let bmc = bmc(context, job)?;
-        job.persist(async || bmc.boot_installed_system().await).await?;
+        job.retry(async || bmc.boot_installed_system().await).await?;
         awaited = next_boot::before_start(context, job, BootDevice::Disk).await?;
         if bmc.stays_on() || !awaited.is_empty() {
-            job.persist(|| checkpoint::start(context, job, &bmc)).await?;
+            job.retry(|| checkpoint::start(context, job, &bmc)).await?;
         } else {
-            job.persist(async || bmc.power_on().await).await?;
+            job.retry(async || bmc.power_on().await).await?;
         }
     }
     next_boot::after_start(context, job, BootDevice::Disk, &awaited).await?;
@@ -87,14 +87,14 @@ pub(super) async fn prepare_instance_boot(
     job: &Job,
 ) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
-    job.persist(async || bmc.boot_installed_system().await).await?;
+    job.retry(async || bmc.boot_installed_system().await).await?;
     Ok(StepResult::Done)
 }
 
 /// Selects the disk again. A BMC that cannot select a boot device has nothing to undo.
 pub(super) async fn undo_boot_device(context: &Context, job: &Job) -> Result<(), Failure> {
     let bmc = bmc(context, job)?;
-    job.persist(async || match bmc.set_boot_device(BootDevice::Disk).await {
+    job.retry(async || match bmc.set_boot_device(BootDevice::Disk).await {
         Err(BmcError::Hardware(HardwareError::NotSupported { .. })) => Ok(()),
         result => result,
     })

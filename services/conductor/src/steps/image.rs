@@ -1,4 +1,4 @@
-//! Steps around the image: having it prepared and written.
+//! Steps that prepare and write the image.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -27,26 +27,28 @@ use tokio::sync::watch;
 
 use super::context::{Context, deployment_of, node_of, observe, read};
 use super::image_request::{image_of, prepare_request, source_access};
-use super::job::{Failure, Job, Trouble};
+use super::job::{AttemptError, Failure, Job};
 use super::relay::{self, Relay};
 use super::{
     agent_task, boot_agent, boot_check, boot_settings, config_drive, python_agent, standby, survey,
 };
 use crate::images::PrepareError;
 
-/// How long an agent may write nothing and receive nothing before the caches are asked again where the image is. A slow
-/// disk may take seconds for a flush.
+/// If the agent writes and receives nothing for this long, the image's location is resolved again.
+/// A slow disk may take seconds to flush.
 const STALL: Duration = Duration::from_secs(5);
 
-/// How long an agent may go on trying where no cache can have the image any more.
-const HOPELESS_LIMIT: Duration = Duration::from_secs(60);
+/// How long the agent may keep retrying once no cache can supply the image.
+const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-impl From<PrepareError> for Trouble {
+impl From<PrepareError> for AttemptError {
     fn from(error: PrepareError) -> Self {
         match error {
-            PrepareError::Refused { reason, message } => Self::Final(Failure { reason, message }),
+            PrepareError::Refused { reason, message } => {
+                Self::Permanent(Failure { reason, message })
+            }
             PrepareError::Transient { .. } | PrepareError::Unreachable { .. } => {
-                Self::Passing(error.to_string())
+                Self::Transient(error.to_string())
             }
         }
     }
@@ -56,9 +58,9 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
     let deployment = deployment_of(context, job)?;
     let request = prepare_request(context, &node_of(context, job)?, image_of(&deployment.spec)?)?;
     let note = |progress| note_progress(context, job, progress);
-    let prepare = job.persist(async || context.images.prepare(job.trace, &request, &note).await);
+    let prepare = job.retry(async || context.images.prepare(job.trace, &request, &note).await);
     let image = standby::boot_during(context, job, prepare).await?;
-    job.persist(async || context.images.check_urls(deployment.id, &image).await).await?;
+    job.retry(async || context.images.check_urls(deployment.id, &image).await).await?;
     let node = node_of(context, job)?;
     let found = resolved_image_from_proto(image.resolved.unwrap_or_default());
     // Another cache may have computed the digest already.
@@ -173,8 +175,8 @@ pub(super) async fn write(
     }
 }
 
-/// Tells an agent that gets nowhere where the image is now: the cache that it was sent to may be gone for good. Ends when no cache
-/// can have the image any more, and the agent has had time to get it all the same.
+/// Sends a stalled agent the image's current location, because its cache may be gone. Returns if no
+/// cache can supply the image and the agent's grace period has passed.
 async fn keep_supplied(
     context: &Context,
     job: &Job,
@@ -200,18 +202,18 @@ async fn keep_supplied(
                 hopeless_since = None;
                 task.send_if_modified(|task| has_moved(task, found));
             }
-            Err(Trouble::Passing(message)) => job.note_trouble(message),
-            Err(Trouble::Final(failure) | Trouble::Brief(failure)) => {
-                if hopeless_since.get_or_insert_with(Instant::now).elapsed() > HOPELESS_LIMIT {
+            Err(AttemptError::Transient(message)) => job.note_retry(message),
+            Err(AttemptError::Permanent(failure) | AttemptError::Brief(failure)) => {
+                if hopeless_since.get_or_insert_with(Instant::now).elapsed() > UNAVAILABLE_TIMEOUT {
                     return failure;
                 }
-                job.note_trouble(failure.message);
+                job.note_retry(failure.message);
             }
         }
     }
 }
 
-/// Notes in a task where its pack is; whether that is somewhere else than before.
+/// Updates the task's pack source, and returns whether it has changed.
 fn has_moved(task: &mut Task, found: PackSource) -> bool {
     match task {
         Task::WriteImage(WriteImageTask { source: Some(Source::Pack(known)), .. })
@@ -230,7 +232,7 @@ async fn first_pack_source(
     job: &Job,
     deployment: &Deployment,
 ) -> Result<PackSource, Failure> {
-    let source = job.persist(|| pack_source(context, job, deployment, false)).await?;
+    let source = job.retry(|| pack_source(context, job, deployment, false)).await?;
     if !source.raw_hash_value.is_empty() {
         return Ok(source);
     }
@@ -239,19 +241,20 @@ async fn first_pack_source(
     if session.can_stage {
         return Ok(source);
     }
-    job.persist(|| pack_source(context, job, deployment, true)).await
+    job.retry(|| pack_source(context, job, deployment, true)).await
 }
 
-/// Where the pack is now. Asking again is cheap, and makes it anew if no cache has it any more.
+/// The pack's current location. The request is cheap, and prepares the image again if no cache has
+/// it.
 async fn pack_source(
     context: &Context,
     job: &Job,
     deployment: &Deployment,
     needs_digest: bool,
-) -> Result<PackSource, Trouble> {
+) -> Result<PackSource, AttemptError> {
     if deployment.image.is_none() {
         let message = "the plan has no prepared image to write";
-        return Err(Trouble::Final(Failure::new(Reason::ImageNotPrepared, message)));
+        return Err(AttemptError::Permanent(Failure::new(Reason::ImageNotPrepared, message)));
     }
     let mut request =
         prepare_request(context, &node_of(context, job)?, image_of(&deployment.spec)?)?;
@@ -267,9 +270,9 @@ async fn pack_source(
     let found = image.resolved.unwrap_or_default();
     let manifest_digest = hex::decode(&found.id).map_err(|_| {
         let message = format!("image id `{}` is not hexadecimal", found.id);
-        Trouble::Final(Failure::new(Reason::ImageCacheProtocol, message))
+        AttemptError::Permanent(Failure::new(Reason::ImageCacheProtocol, message))
     })?;
-    // Each cache is the first for its share of the nodes.
+    // Spread the nodes over the caches.
     let share = job.node.as_uuid().as_u128() % urls.len().max(1) as u128;
     urls.rotate_left(share as usize);
     Ok(PackSource {
@@ -281,8 +284,8 @@ async fn pack_source(
     })
 }
 
-/// The URL and digest of an image that the agent downloads itself. A cache reads the checksum file and signs the temporary URL,
-/// where those are needed.
+/// The URL and digest of an image that the agent downloads itself. A cache reads the checksum file
+/// and signs the temporary URL, where those are needed.
 pub(super) async fn raw_source(
     context: &Context,
     job: &Job,
@@ -302,8 +305,7 @@ pub(super) async fn raw_source(
             access: source_access(context, &node_of(context, job)?),
             ..Default::default()
         };
-        let described =
-            job.persist(async || context.images.describe_source(&request).await).await?;
+        let described = job.retry(async || context.images.describe_source(&request).await).await?;
         given = described.image.unwrap_or_default();
         if let Some(checksum) =
             image_spec_from_proto(&given).ok().and_then(|it| it.checksum).filter(|_| !temporary_url)

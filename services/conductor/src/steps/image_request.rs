@@ -10,8 +10,8 @@ use bessemer_wire::source_access;
 use super::context::{Context, node_of};
 use super::job::{Failure, Job};
 
-/// The login for the image's registry: that of the instance, else that of the machine; empty when there is none, or the
-/// image is in no registry.
+/// The login for the image's registry: the instance's, or else the node's. Empty if there is none,
+/// or the image is not in a registry.
 pub(super) fn pull_secret(
     context: &Context,
     node: &Node,

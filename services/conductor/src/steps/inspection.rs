@@ -1,4 +1,4 @@
-//! Inspection: what the BMC tells and the agent found, and what hooks and inspection rules make of it.
+//! Inspection: collects data from the BMC and the agent, and applies hooks and inspection rules.
 
 use bessemer_domain::Reason;
 use bessemer_domain::model::ids::PortId;
@@ -15,7 +15,7 @@ use super::job::{Failure, Job};
 use super::{firmware, machine, prepare_agent};
 use crate::bmc::storage::disk_of;
 
-/// Boots the agent, and judges the machine by the rules as they are when it has called back.
+/// Boots the agent, and applies the rules that exist when it calls back.
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
     let firmware = firmware::inspected(context, job).await;
     let inventory = match prepare_agent::run(context, job, resume).await? {
@@ -34,7 +34,7 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
 /// Reads the inventory from the BMC. The machine's power is not touched.
 pub(super) async fn out_of_band(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
-    let found = job.persist(async || bmc.inventory().await).await?;
+    let found = job.retry(async || bmc.inventory().await).await?;
     machine::observe(context, job).await?;
     machine::record_summary(context, job, found.summary.clone()).await?;
     // The BMC's list of drives never chooses a root disk.

@@ -1,5 +1,5 @@
-//! Deploy interface `anaconda`: the machine boots an installer over the network, which gets its kickstart from a conductor and
-//! says there how far it is.
+//! Deploy interface `anaconda`: the machine boots an installer over the network, which fetches its
+//! kickstart from a conductor and reports its status there.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,20 +20,20 @@ use tokio_util::sync::CancellationToken;
 
 use super::boot_agent::boot;
 use super::context::{Context, bmc, deployment_of, node_of};
-use super::job::{Failure, Job, Trouble};
+use super::job::{AttemptError, Failure, Job};
 use super::{boot_wait, cached_file, deadline, live_image, read_back};
 use crate::http::{kickstart, origin};
 
-/// How long a server may take to send a template.
+/// Timeout for downloading a template.
 const FETCH_LIMIT: Duration = Duration::from_secs(30);
 
 /// How long `ksvalidator` may take.
 const VALIDATE_LIMIT: Duration = Duration::from_secs(60);
 
-/// How often it is looked whether the installer has switched the machine off.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// Poll interval while waiting for the installer to power the machine off.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Reads the template and tries it, before anything is done to the machine.
+/// Fetches and test-renders the template before the machine is touched.
 pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let Some(base) = &context.settings.http_url else {
         return Err(super::ramdisk::not_served(context, "kickstarts to installers"));
@@ -81,12 +81,14 @@ async fn resolve(
     let digest = || async {
         let (_, mut response) = cached_file::open(context, job, url, checksum).await?;
         let mut hasher = Sha256::new();
-        while let Some(chunk) = response.chunk().await.map_err(|it| Trouble::Passing(chain(&it)))? {
+        while let Some(chunk) =
+            response.chunk().await.map_err(|it| AttemptError::Transient(chain(&it)))?
+        {
             hasher.update(chunk);
         }
-        Ok::<_, Trouble>(hex::encode(hasher.finalize()))
+        Ok::<_, AttemptError>(hex::encode(hasher.finalize()))
     };
-    Ok(Some(InstallSource::LiveImage { url: url.clone(), sha256: job.persist(digest).await? }))
+    Ok(Some(InstallSource::LiveImage { url: url.clone(), sha256: job.retry(digest).await? }))
 }
 
 fn installation_of(deployment: Deployment) -> Result<Installation, Failure> {
@@ -94,7 +96,7 @@ fn installation_of(deployment: Deployment) -> Result<Installation, Failure> {
     deployment.spec.installation.ok_or_else(missing)
 }
 
-/// That of the request, else that of the configuration, else our own.
+/// The request's template, or else the configured one, or else the built-in one.
 async fn template(
     context: &Context,
     job: &Job,
@@ -102,9 +104,7 @@ async fn template(
 ) -> Result<String, Failure> {
     match (&installation.ks_template, &context.settings.anaconda.ks_template) {
         (Some(KsTemplate::Text(text)), _) => Ok(text.clone()),
-        (Some(KsTemplate::Url(url)), _) => {
-            job.persist(async || fetch(context, job, url).await).await
-        }
+        (Some(KsTemplate::Url(url)), _) => job.retry(async || fetch(context, job, url).await).await,
         (None, Some(path)) => tokio::fs::read(path)
             .await
             .and_then(|bytes| bessemer_runtime::text::decode(&bytes))
@@ -116,11 +116,14 @@ async fn template(
     }
 }
 
-async fn fetch(context: &Context, job: &Job, url: &str) -> Result<String, Trouble> {
+async fn fetch(context: &Context, job: &Job, url: &str) -> Result<String, AttemptError> {
     let refused = |message: String| {
-        Trouble::Final(Failure::new(Reason::KickstartNotFound, format!("{url}: {message}")))
+        AttemptError::Permanent(Failure::new(
+            Reason::KickstartNotFound,
+            format!("{url}: {message}"),
+        ))
     };
-    let passing = |error: reqwest::Error| Trouble::Passing(chain(&error));
+    let passing = |error: reqwest::Error| AttemptError::Transient(chain(&error));
     let client = context.settings.proxy.apply(bessemer_runtime::http_client());
     let client = client.timeout(FETCH_LIMIT).build().map_err(passing)?;
     let mut response = if url.starts_with("file://") {
@@ -133,7 +136,7 @@ async fn fetch(context: &Context, job: &Job, url: &str) -> Result<String, Troubl
         return Err(refused(format!("the server answers {status}")));
     }
     if !status.is_success() {
-        return Err(Trouble::Passing(format!("{url}: the server answers {status}")));
+        return Err(AttemptError::Transient(format!("{url}: the server answers {status}")));
     }
     let mut text = Vec::new();
     while let Some(piece) = response.chunk().await.map_err(passing)? {
@@ -145,7 +148,7 @@ async fn fetch(context: &Context, job: &Job, url: &str) -> Result<String, Troubl
     bessemer_runtime::text::decode(&text).map_err(|_| refused("is not text in UTF-8".to_owned()))
 }
 
-/// Has pykickstart's program read the kickstart.
+/// Validates the kickstart with pykickstart's `ksvalidator`.
 async fn validate(ksvalidator: &Path, text: &str) -> Result<(), Failure> {
     let program = ksvalidator.display();
     let failed = |error: std::io::Error| {
@@ -171,7 +174,8 @@ async fn validate(ksvalidator: &Path, text: &str) -> Result<(), Failure> {
     Err(Failure::new(Reason::KickstartInvalid, message))
 }
 
-/// Boots the installer and hears it to its end. A conductor that takes over goes on listening to one that has its kickstart.
+/// Boots the installer and waits for it to finish. After a takeover, an installer that has its
+/// kickstart is not restarted.
 pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let heard = async |least| {
         let said = |state: &bessemer_domain::State| {
@@ -187,7 +191,7 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
         }
         Ok(())
     };
-    // Somebody else who was given the kickstart never begins.
+    // Another client may have fetched the kickstart, and would never report a start.
     let begun = || async {
         heard(InstallerStatus::Fetched).await;
         context.boots.with(job.node, |boot| boot.note_sign("kickstart"));
@@ -207,11 +211,12 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
     }
 }
 
-/// Waits until the machine is off: an installer that has said that it is done still has disks to flush.
+/// Waits until the machine is off, because the installer flushes its disks after reporting
+/// completion.
 pub(super) async fn tear_down(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
-    while job.persist(async || bmc.is_on().await).await? {
-        tokio::time::sleep(LOOK_EVERY).await;
+    while job.retry(async || bmc.is_on().await).await? {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(StepResult::Power(PowerState::Off))
 }

@@ -34,8 +34,8 @@ pub(crate) struct Job {
     pub(crate) trace: Trace,
     /// Distinguishes a step's second task, which the agent would otherwise take for the first.
     pub(super) task_suffix: String,
-    /// What went wrong last and is being tried again.
-    trouble: Arc<LastError>,
+    /// The last error that is being retried.
+    last_error: Arc<LastError>,
     /// Set once the latest `restart` checkpoint can no longer be a predecessor's unfinished one.
     pub(super) is_restart_own: Arc<AtomicBool>,
     /// The readings that the step's BMC calls share.
@@ -61,12 +61,12 @@ impl Drop for LastError {
     }
 }
 
-/// Why a step cannot be done.
+/// A step's permanent failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Failure {
-    /// Stable, such as `IMAGE_CHECKSUM_MISMATCH`.
+    /// A stable code, such as `IMAGE_CHECKSUM_MISMATCH`.
     pub(crate) reason: String,
-    /// For a person.
+    /// A human-readable description.
     pub(crate) message: String,
 }
 
@@ -119,7 +119,7 @@ impl Job {
             step,
             trace: Trace::of(plan.as_uuid().as_u128()),
             task_suffix: String::new(),
-            trouble: Arc::new(LastError { node, board, logs, message: Mutex::default() }),
+            last_error: Arc::new(LastError { node, board, logs, message: Mutex::default() }),
             is_restart_own: Arc::default(),
             deadline,
             failed_boots: Arc::default(),
@@ -128,7 +128,7 @@ impl Job {
         }
     }
 
-    /// Names the step's task to the agent: the same for every conductor that drives it.
+    /// The id of the step's agent task, which is the same on every conductor.
     pub(super) fn task_id(&self) -> String {
         task_id(self.plan, self.index) + &self.task_suffix
     }
@@ -138,42 +138,43 @@ impl Job {
         Self { task_suffix: suffix.to_owned(), ..self.clone() }
     }
 
-    /// Notes what went wrong and will be tried again.
-    pub(super) fn note_trouble(&self, message: String) {
+    /// Logs and records an error that will be retried.
+    pub(super) fn note_retry(&self, message: String) {
         let message = masked(&message);
         self.scope.forget();
         self.log(&format!("retrying: {message}"));
         tracing::warn!(node.id = %self.node, step = %self.step, error = message, "trying again");
-        self.trouble.board.note_retry(self.node, Some(message.clone()));
+        self.last_error.board.note_retry(self.node, Some(message.clone()));
         self.explain_timeout(message);
     }
 
     /// Removes the error that was retried from the node.
-    pub(super) fn end_trouble(&self) {
-        self.trouble.board.note_retry(self.node, None);
+    pub(super) fn clear_retry(&self) {
+        self.last_error.board.note_retry(self.node, None);
     }
 
     /// Adds a line about the step to the operation's log.
     pub(super) fn log(&self, text: &str) {
-        self.trouble.logs.append(self.node, Source::Conductor, &format!("{}: {text}", self.step));
+        self.last_error.logs.append(
+            self.node,
+            Source::Conductor,
+            &format!("{}: {text}", self.step),
+        );
     }
 
     /// Sets the cause that is given if the step times out.
     pub(super) fn explain_timeout(&self, message: String) {
-        *self.trouble.message.lock().unwrap_or_else(PoisonError::into_inner) = Some(message);
+        *self.last_error.message.lock().unwrap_or_else(PoisonError::into_inner) = Some(message);
     }
 
-    pub(super) fn trouble(&self) -> Option<String> {
-        self.trouble.message.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(super) fn last_error(&self) -> Option<String> {
+        self.last_error.message.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Repeats `attempt` until it succeeds or fails for good; the step's deadline bounds it.
-    pub(super) async fn persist<T, E, F>(
-        &self,
-        mut attempt: impl FnMut() -> F,
-    ) -> Result<T, Failure>
+    /// Retries `attempt` until it succeeds or fails permanently. The step's deadline bounds it.
+    pub(super) async fn retry<T, E, F>(&self, mut attempt: impl FnMut() -> F) -> Result<T, Failure>
     where
-        E: Into<Trouble>,
+        E: Into<AttemptError>,
         F: Future<Output = Result<T, E>>,
     {
         let mut backoff = retry::backoff();
@@ -183,17 +184,17 @@ impl Job {
             match attempt().await.map_err(Into::into) {
                 Ok(done) => {
                     if has_failed {
-                        self.end_trouble();
+                        self.clear_retry();
                     }
                     return Ok(done);
                 }
-                Err(Trouble::Final(failure)) => return Err(failure),
-                Err(Trouble::Passing(message)) => self.note_trouble(message),
-                Err(Trouble::Brief(failure)) => {
+                Err(AttemptError::Permanent(failure)) => return Err(failure),
+                Err(AttemptError::Transient(message)) => self.note_retry(message),
+                Err(AttemptError::Brief(failure)) => {
                     if brief_since.get_or_insert_with(Instant::now).elapsed() >= BRIEF_TIMEOUT {
                         return Err(failure);
                     }
-                    self.note_trouble(failure.message);
+                    self.note_retry(failure.message);
                 }
             }
             has_failed = true;
@@ -202,29 +203,29 @@ impl Job {
     }
 }
 
-/// What went wrong in one attempt.
+/// The error of one attempt.
 #[derive(Debug)]
-pub(super) enum Trouble {
-    /// May go away by itself.
-    Passing(String),
-    /// Goes away within [`BRIEF_TIMEOUT`], or never.
+pub(super) enum AttemptError {
+    /// Retried until the step's deadline.
+    Transient(String),
+    /// Retried for at most [`BRIEF_TIMEOUT`].
     Brief(Failure),
-    /// Will not.
-    Final(Failure),
+    /// Not retried.
+    Permanent(Failure),
 }
 
-impl Trouble {
+impl AttemptError {
     pub(super) fn into_message(self) -> String {
         match self {
-            Self::Passing(message)
+            Self::Transient(message)
             | Self::Brief(Failure { message, .. })
-            | Self::Final(Failure { message, .. }) => message,
+            | Self::Permanent(Failure { message, .. }) => message,
         }
     }
 }
 
-impl From<Failure> for Trouble {
+impl From<Failure> for AttemptError {
     fn from(failure: Failure) -> Self {
-        Self::Final(failure)
+        Self::Permanent(failure)
     }
 }

@@ -13,7 +13,8 @@ use crate::bmc::gate::boot_mode_from_hardware;
 use crate::bmc::identity::{compare, identity_in};
 use crate::retry::RETRY_PAUSE;
 
-/// Attempts to read the BMC's report. Work goes on without it, with the facts that were recorded before.
+/// Attempts to read the BMC's report. Work goes on without it, with the facts that were recorded
+/// before.
 const ATTEMPTS: u32 = 3;
 
 /// Whether the node is a simulation, which has no identity and boots nothing.
@@ -37,7 +38,7 @@ pub(super) async fn observe(context: &Context, job: &Job) -> Result<Option<Syste
     let mut facts = Vec::new();
     // The gate judges a missing identity for each call of a plan that changes the machine.
     if likeness != Likeness::Unknown || !node.plan.as_ref().is_some_and(Plan::touches_machine) {
-        job.persist(|| compare(&context.cluster, job.node, job.epoch, seen.clone())).await?;
+        job.retry(|| compare(&context.cluster, job.node, job.epoch, seen.clone())).await?;
         let recorded = node_of(context, job)?.machine.identity;
         let identity =
             context.cluster.replica.look(|state| state.completed_identity(&recorded, seen));

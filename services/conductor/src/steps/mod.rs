@@ -1,6 +1,7 @@
-//! Doing the steps of plans. Each is safe to repeat: it looks first, acts if need be, and says what is so.
+//! The steps of plans. Each is idempotent: it reads the current state, acts if needed, and reports
+//! the result.
 //!
-//! A conductor that takes over runs the same step anew; nothing is known to it but the state.
+//! A conductor that takes over runs the same step again, knowing only the replicated state.
 
 mod agent_task;
 mod before_erase;

@@ -9,7 +9,7 @@ use bessemer_domain::model::observation::Observation;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::context::{Context, node_of, observe};
-use super::job::{Failure, Job, Trouble};
+use super::job::{AttemptError, Failure, Job};
 use super::{hardware, read_back};
 use crate::bmc::boot_source::base_url;
 use crate::http::network_boot::dhcp;
@@ -42,7 +42,7 @@ pub(crate) async fn run_outside_plan(context: &Context, job: &Job) {
     let failure =
         match timeout(job.step.limit(), carry_out(context, job, &change, is_taken_over)).await {
             Ok(outcome) => outcome.err().map(|failure| failure.message),
-            Err(_) => Some(format!("timed out: {}", job.trouble().unwrap_or_default())),
+            Err(_) => Some(format!("timed out: {}", job.last_error().unwrap_or_default())),
         };
     if observe(context, job, Observation::NetworkMoved { id: change.id, failure }).await.is_err() {
         sleep(RETRY_PAUSE).await;
@@ -58,9 +58,10 @@ pub(super) async fn check(context: &Context, job: &Job, node: &Node) -> Result<(
     let Some(call) = call(context, job, node, Network::Provisioning).filter(|_| moves) else {
         return Ok(());
     };
-    let checked = timeout(RETRY_TIME, persist(job, || context.networks.check(&call))).await;
+    let checked = timeout(RETRY_TIME, retry(job, || context.networks.check(&call))).await;
     checked.unwrap_or_else(|_| {
-        let cause = job.trouble().unwrap_or_else(|| "the network service does not answer".into());
+        let cause =
+            job.last_error().unwrap_or_else(|| "the network service does not answer".into());
         Err(Failure::new(Reason::NetworkFailed, cause))
     })
 }
@@ -73,7 +74,7 @@ pub(super) async fn renew_boot_options(context: &Context, job: &Job) -> Result<(
     let Some(applied) = applied else { return Ok(()) };
     let Some(call) = call(context, job, &node, applied.network) else { return Ok(()) };
     for binding in applied.bindings.iter().filter(|_| !call.dhcp_options.is_empty()) {
-        persist(job, || context.networks.apply(&call, binding)).await?;
+        retry(job, || context.networks.apply(&call, binding)).await?;
     }
     Ok(())
 }
@@ -108,7 +109,7 @@ async fn carry_out(
     }
     let targets: Vec<_> = change.target.bindings.iter().flat_map(Binding::links).collect();
     for reset in &change.resets {
-        let Err(failure) = persist(job, || context.networks.reset(&call, &reset.binding)).await
+        let Err(failure) = retry(job, || context.networks.reset(&call, &reset.binding)).await
         else {
             continue;
         };
@@ -125,24 +126,24 @@ async fn carry_out(
         tracing::warn!(node.id = %job.node, error = failure.message, "former switch port not reset");
     }
     for binding in &change.target.bindings {
-        persist(job, || context.networks.apply(&call, binding)).await?;
+        retry(job, || context.networks.apply(&call, binding)).await?;
     }
     Ok(())
 }
 
 /// Retries while the service is unavailable, and for [`RETRY_TIME`] after its first error.
-async fn persist<F>(job: &Job, attempt: impl Fn() -> F) -> Result<(), Failure>
+async fn retry<F>(job: &Job, attempt: impl Fn() -> F) -> Result<(), Failure>
 where
     F: Future<Output = Result<(), NetworkError>>,
 {
     let first_error = std::sync::OnceLock::new();
-    job.persist(|| async {
+    job.retry(|| async {
         attempt().await.map_err(|error| match error {
-            NetworkError::Unavailable(message) => Trouble::Passing(message),
+            NetworkError::Unavailable(message) => AttemptError::Transient(message),
             NetworkError::Failed(message)
                 if first_error.get_or_init(Instant::now).elapsed() < RETRY_TIME =>
             {
-                Trouble::Passing(message)
+                AttemptError::Transient(message)
             }
             error => Failure::relayed(error.reason(), error.to_string()).into(),
         })

@@ -7,7 +7,7 @@ use bessemer_domain::model::node::BootRequest;
 use bessemer_hardware::BootDevice;
 
 use super::context::{Context, bmc, deploy_plan, node_of};
-use super::job::{Failure, Job, Trouble};
+use super::job::{AttemptError, Failure, Job};
 use super::{boot_settings, checkpoint, machine, read_back};
 use crate::bmc::gate::boot_mode_from_hardware;
 
@@ -23,7 +23,7 @@ pub(super) async fn before_start(
     if machine::is_simulated(&node_of(context, job)?) {
         return Ok(Vec::new());
     }
-    let found = job.persist(|| Box::pin(differences(context, job, device))).await?;
+    let found = job.retry(|| Box::pin(differences(context, job, device))).await?;
     let names: Vec<_> = found.into_iter().map(|it| it.0.to_owned()).collect();
     if !names.is_empty() {
         checkpoint::record(context, job, AWAITED, names.clone()).await?;
@@ -60,7 +60,7 @@ async fn differences(
     context: &Context,
     job: &Job,
     device: BootDevice,
-) -> Result<Vec<(&'static str, String)>, Trouble> {
+) -> Result<Vec<(&'static str, String)>, AttemptError> {
     let node = node_of(context, job)?;
     let request = BootRequest::of(&node.spec).unwrap_or_default();
     let bmc = bmc(context, job)?;

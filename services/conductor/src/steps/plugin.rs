@@ -1,4 +1,4 @@
-//! Steps that a plug-in of the agent does.
+//! Steps that the agent's plug-ins implement.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use super::job::{Failure, Job};
 use super::{boot_agent, config_drive, playbook};
 use crate::agent::sessions::Session;
 
-/// Whether the agent can do the plan's steps as they are asked for.
+/// Checks that the agent offers the plan's steps as requested.
 pub(super) fn check_offered_by(
     context: &Context,
     session: &Session,
@@ -40,8 +40,8 @@ pub(super) fn check_offered_by(
     })
 }
 
-/// Adds the agent's own steps to a `custom-agent` deployment whose request names none: those with a priority at which the agent
-/// runs, as in Ironic.
+/// Adds the agent's own steps to a `custom-agent` deployment whose request names none: those with a
+/// priority at which the agent runs, as in Ironic.
 pub(super) async fn add_agent_steps(
     context: &Context,
     job: &Job,
@@ -85,8 +85,8 @@ pub(super) fn agent_steps(session: &Session) -> Result<Vec<RequestedStep>, Failu
     Ok(steps)
 }
 
-/// Has the agent do the step, whatever becomes of sessions meanwhile. It does so once: what came of it is kept on the
-/// machine, and a machine that was booted in between is told so.
+/// Runs the step on the agent once, across lost sessions. The result is stored on the machine, and
+/// the agent is informed if the machine has rebooted since the step began.
 pub(super) async fn run(
     context: &Context,
     job: &Job,
@@ -106,18 +106,17 @@ pub(super) async fn run(
         {
             return result(job, end?.as_ref());
         }
-        job.note_trouble("the agent's session ended; waiting for it to come back".to_owned());
+        job.note_retry("the agent's session ended; waiting for it to come back".to_owned());
     }
 }
 
-/// The step with its secrets, which travel to the agent and are kept nowhere.
+/// The step with its secrets unsealed. They are sent to the agent and never stored.
 fn opened(context: &Context, node: &Node, step: &RequestedStep) -> Result<RequestedStep, Failure> {
     opened_step(context.settings.keys.as_ref(), node.id, step)
         .map_err(|error| Failure::new(Reason::SecretNotOpened, error.to_string()))
 }
 
-/// Whether the step was begun before the agent's machine was booted. Of a step that was begun since, the agent knows
-/// itself what came of it.
+/// Whether the step began before the agent was booted. Otherwise the agent knows its outcome.
 fn began_before_boot(node: &Node) -> bool {
     let Some((.., planned)) = node.current_step() else { return true };
     match (&planned.status, &node.agent) {
@@ -166,10 +165,10 @@ fn add_instance(context: &Context, node: &Node, input: &mut Value) -> Result<(),
     Ok(())
 }
 
-/// How keys of `driver_info` begin that are for the agent, as Ironic has them.
+/// The prefix of the `driver_info` keys that are passed to the agent, as in Ironic.
 const FOR_AGENT: &str = "agent_";
 
-/// What the plug-in is told, but for what only the machine knows.
+/// The plug-in's input, except for the fields that the agent adds.
 fn input(node: &Node, step: &RequestedStep) -> Value {
     let deployment = node.deployment.as_ref().map(|deployment| {
         json!({

@@ -49,7 +49,8 @@ pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
     super::first_boot::check(context, job, &node).await?;
     check_secure_boot(context, job, &node).await?;
     timeout(SOURCES_TIMEOUT, check_sources(context, job, &node)).await.unwrap_or_else(|_| {
-        let last = job.trouble().map_or_else(String::new, |trouble| format!("; last: {trouble}"));
+        let last =
+            job.last_error().map_or_else(String::new, |last_error| format!("; last: {last_error}"));
         let seconds = SOURCES_TIMEOUT.as_secs();
         Err(Failure::new(
             Reason::TimedOut,
@@ -74,7 +75,8 @@ async fn draw_url_secrets(context: &Context, job: &Job, node: &Node) -> Result<(
     Ok(())
 }
 
-/// Resolves the sources of a deployment that has no `prepare_image` step, so that a wrong one fails before the first boot.
+/// Resolves the sources of a deployment that has no `prepare_image` step, so that a wrong one fails
+/// before the first boot.
 async fn check_sources(context: &Context, job: &Job, node: &Node) -> Result<(), Failure> {
     if node.plan.iter().chain(&deploy_plan(node)).any(|plan| plan.uses_agent()) {
         check_own_ramdisk(context, job, node).await?;
@@ -110,7 +112,7 @@ async fn check_own_ramdisk(context: &Context, job: &Job, node: &Node) -> Result<
     }
     for (_, source) in files {
         let boot = Boot::of_agent(job.plan, source);
-        job.persist(|| context.boot_media.open(&boot)).await?;
+        job.retry(|| context.boot_media.open(&boot)).await?;
     }
     Ok(())
 }
@@ -151,7 +153,7 @@ pub(super) async fn check_machine(context: &Context, job: &Job) -> Result<(), Fa
     }
     let bmc = bmc(context, job)?;
     let confirmed = async {
-        job.persist(|| bmc.confirm()).await?;
+        job.retry(|| bmc.confirm()).await?;
         // The settings to return to, if the rebuild fails.
         let is_untouched = read(context, job, |state, node| state.is_system_untouched(node.id))?;
         if is_untouched && deploy_plan(&node).is_some() && !machine::is_simulated(&node) {
@@ -167,7 +169,7 @@ pub(super) async fn check_machine(context: &Context, job: &Job) -> Result<(), Fa
     super::deadline::within(context, job, job.step.limit(), Box::pin(confirmed))
         .await
         .unwrap_or_else(|| {
-            let last = job.trouble().unwrap_or_default();
+            let last = job.last_error().unwrap_or_default();
             Err(Failure::new(
                 Reason::TimedOut,
                 format!("cannot read the machine's identity: {last}"),

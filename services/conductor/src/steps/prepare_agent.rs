@@ -4,14 +4,14 @@ use bessemer_domain::model::node::{BootChangeCause, MachineFact, Step, StepResul
 
 use super::boot_agent::{RETURN_LIMIT, booted, connected};
 use super::context::{Context, bmc, node_of};
-use super::job::{Failure, Job, Trouble};
+use super::job::{AttemptError, Failure, Job};
 use super::{
     before_erase, boot_check, boot_settings, checkpoint, disks, machine, plugin, standby, vacancy,
 };
 use crate::bmc::identity::BmcError;
 
-/// Boots the agent, unless one is on standby or returns after a takeover. One that lacks a step of the plan ends it here, before
-/// anything is written.
+/// Boots the agent, unless one is on standby or reconnects after a takeover. Fails before anything
+/// is written if the agent lacks a step of the plan.
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
     let session = if node_of(context, job)?.has_standby_agent() {
         match standby::reuse(context, job).await? {
@@ -21,16 +21,17 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
     } else if resume && !checkpoint::is_tracked(context, job) {
         connected(context, job, RETURN_LIMIT).await?
     } else {
-        // One that is there already was booted for something else, and others may have had the machine since.
+        // A running agent was booted for other work, and the machine may have had other users
+        // since.
         booted(context, job).await?
     };
     let node = node_of(context, job)?;
     // A boot takes minutes, and the agent writes without another BMC request.
     let bmc = bmc(context, job)?;
-    job.persist(async || match bmc.confirm().await {
+    job.retry(async || match bmc.confirm().await {
         // Some BMCs learn the identity late in the boot.
-        Err(BmcError::Unidentified(message)) => Err(Trouble::Passing(message)),
-        confirmed => confirmed.map_err(Trouble::from),
+        Err(BmcError::Unidentified(message)) => Err(AttemptError::Transient(message)),
+        confirmed => confirmed.map_err(AttemptError::from),
     })
     .await?;
     boot_settings::confirm_for_agent(context, job).await?;

@@ -24,8 +24,8 @@ impl From<Unresolved> for Failure {
 pub(super) async fn storage(context: &Context, job: &Job) -> Result<Storage, Failure> {
     let bmc = bmc(context, job)?;
     Ok(Storage {
-        volumes: job.persist(|| bmc.volumes()).await?,
-        drives: job.persist(|| bmc.drives()).await?,
+        volumes: job.retry(|| bmc.volumes()).await?,
+        drives: job.retry(|| bmc.drives()).await?,
     })
 }
 

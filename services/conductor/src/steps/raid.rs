@@ -1,4 +1,4 @@
-//! Software RAID, which the agent makes of the disks.
+//! Software RAID, which the agent configures.
 
 use bessemer_domain::Reason;
 use bessemer_domain::model::node::{LogicalDisk, RaidArray, RaidLevel, RaidSize, StepResult};
@@ -60,7 +60,7 @@ fn wanted(array: LogicalDisk) -> WantedArray {
     }
 }
 
-/// None when the level is one that nobody asked for.
+/// `None` if the RAID level is unknown.
 fn formed(array: v1::RaidArray) -> Option<RaidArray> {
     Some(RaidArray {
         device: array.device,

@@ -1,4 +1,5 @@
-//! Deploy interface `ramdisk`: the machine runs from an ISO, or from a kernel and a ramdisk, and its disks are left alone.
+//! Deploy interface `ramdisk`: the machine runs from an ISO, or from a kernel and a ramdisk, and
+//! its disks are left alone.
 
 use bessemer_domain::Reason;
 use bessemer_domain::model::node::{
@@ -24,15 +25,15 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<(), Failure>
 
     for part in Part::served(&deployment.spec, node.spec.boot_interface()) {
         let boot = Boot::of_instance(&node, &deployment, part, source_access(context, &node));
-        let medium = job.persist(async || context.boot_media.open(&boot).await).await?;
+        let medium = job.retry(async || context.boot_media.open(&boot).await).await?;
         for file in medium.files() {
-            job.persist(async || context.images.check_urls(deployment.id, file).await).await?;
+            job.retry(async || context.images.check_urls(deployment.id, file).await).await?;
         }
     }
     Ok(())
 }
 
-/// Boots what the deployment names.
+/// Boots the deployment's ISO or kernel.
 pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let (node, deployment) = (node_of(context, job)?, deployment_of(context, job)?);
     // The node's boot interface, or its conductor, may have changed since the deployment.
@@ -58,14 +59,14 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Fai
         boot_settings::apply(context, job, Booting::Instance).await?;
         let bmc = bmc(context, job)?;
         match &iso {
-            _ if device == BootDevice::Disk => job.persist(|| bmc.boot_installed_system()).await?,
+            _ if device == BootDevice::Disk => job.retry(|| bmc.boot_installed_system()).await?,
             Some(iso) => {
-                job.persist(|| bmc.set_boot_iso(iso, config_drive.as_deref(), lasting)).await?
+                job.retry(|| bmc.set_boot_iso(iso, config_drive.as_deref(), lasting)).await?
             }
-            None => job.persist(|| bmc.set_boot_device(device)).await?,
+            None => job.retry(|| bmc.set_boot_device(device)).await?,
         }
         awaited = next_boot::before_start(context, job, device).await?;
-        job.persist(|| checkpoint::start(context, job, &bmc)).await?;
+        job.retry(|| checkpoint::start(context, job, &bmc)).await?;
     }
     next_boot::after_start(context, job, device, &awaited).await?;
     Ok(StepResult::Power(PowerState::On))
@@ -94,7 +95,7 @@ async fn check_ranges(
     survey::warn_of_boot(context, job, warning.as_slice()).await
 }
 
-/// Switches off what was deployed, and has the machine boot from its disk again if it ran from something else.
+/// Powers off the deployed system, and restores booting from disk if it ran from another medium.
 pub(super) async fn tear_down(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     if checkpoint::inherits_restart(context, job).await? {
         return Ok(StepResult::Power(PowerState::On));
@@ -116,9 +117,9 @@ pub(super) async fn tear_down(context: &Context, job: &Job) -> Result<StepResult
         super::hardware::eject(context, job).await?;
     }
     if result == StepResult::Power(PowerState::On) {
-        // With `disable_power_off`, only a reset ends what runs.
+        // With `disable_power_off`, only a reset stops the running system.
         let bmc = bmc(context, job)?;
-        job.persist(|| checkpoint::start(context, job, &bmc)).await?;
+        job.retry(|| checkpoint::start(context, job, &bmc)).await?;
     }
     Ok(result)
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::boot_time::BootTime;
 use super::context::{Context, node_of, observe};
-use super::job::{Failure, Job, Trouble};
+use super::job::{AttemptError, Failure, Job};
 use super::{checkpoint, deadline};
 
 /// Kept free before the step's deadline, so that the error names the difference.
@@ -22,7 +22,7 @@ pub(super) async fn until_applied<F>(
     difference: impl Fn() -> F,
 ) -> Result<(), Failure>
 where
-    F: Future<Output = Result<Option<String>, Trouble>>,
+    F: Future<Output = Result<Option<String>, AttemptError>>,
 {
     let node = node_of(context, job)?;
     let mut timeout = node.spec.apply_timeout()?;
@@ -35,10 +35,10 @@ where
     }
     let timeout = timeout.min(job.deadline.left().saturating_sub(REPORT_MARGIN));
     let deadline = Instant::now() + timeout;
-    job.persist(|| async {
+    job.retry(|| async {
         match difference().await? {
             None => Ok(()),
-            Some(found) if Instant::now() < deadline => Err(Trouble::Passing(found)),
+            Some(found) if Instant::now() < deadline => Err(AttemptError::Transient(found)),
             Some(found) => {
                 let message = format!(
                     "the BMC accepted the change, but {} s later {found}",

@@ -10,8 +10,7 @@ use super::agent_task;
 use super::context::{Context, node_of};
 use super::job::{Failure, Job};
 
-/// Has the agent take the password's hash. What it says of the way in is kept in history. Asked again it does the same once
-/// more.
+/// Sends the password hash to the agent, and records its login instructions. This is idempotent.
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
     let node = node_of(context, job)?;
     let network_changes = node.spec.separates_tenants();

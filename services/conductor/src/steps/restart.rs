@@ -3,12 +3,13 @@
 use bessemer_hardware::StagedTask;
 
 use super::context::{Context, bmc, node_of};
-use super::job::{Failure, Job, Trouble};
+use super::job::{AttemptError, Failure, Job};
 use super::{boot_agent, boot_wait, universal};
 use crate::bmc::gate::Bmc;
 
-/// Restarts the machine, and waits for the staged tasks and for the agent if one is to run. The power is not cut again while the
-/// firmware may be writing itself. Returns for each task whether the BMC reports its success.
+/// Restarts the machine, and waits for the staged tasks and for the agent if one is to run. The
+/// power is not cut again while the firmware may be writing itself. Returns for each task whether
+/// the BMC reports its success.
 pub(super) async fn and_wait(
     context: &Context,
     job: &Job,
@@ -24,7 +25,7 @@ pub(super) async fn and_wait(
     let bmc = bmc(context, job)?;
     let mut successes = Vec::new();
     for task in staged {
-        job.persist(async || bmc.wait_for(task).await).await?;
+        job.retry(async || bmc.wait_for(task).await).await?;
         successes.push(bmc.take_task_success());
     }
     // The next statement may restart the machine again.
@@ -50,12 +51,14 @@ pub(super) async fn and_wait(
 
 /// Waits while the BMC writes any firmware, also that of a predecessor or of another tool.
 pub(super) async fn wait_until_idle(job: &Job, bmc: &Bmc<'_>) -> Result<(), Failure> {
-    job.persist(|| check_idle(bmc)).await
+    job.retry(|| check_idle(bmc)).await
 }
 
-pub(super) async fn check_idle(bmc: &Bmc<'_>) -> Result<(), Trouble> {
+pub(super) async fn check_idle(bmc: &Bmc<'_>) -> Result<(), AttemptError> {
     match bmc.running_update().await? {
-        Some(update) => Err(Trouble::Passing(format!("the BMC is writing firmware: {update}"))),
+        Some(update) => {
+            Err(AttemptError::Transient(format!("the BMC is writing firmware: {update}")))
+        }
         None => Ok(()),
     }
 }

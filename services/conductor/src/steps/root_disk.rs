@@ -33,8 +33,9 @@ pub(super) async fn confirm(context: &Context, job: &Job) -> Result<(), Failure>
     super::deadline::within(context, job, job.step.limit(), Box::pin(choose(context, job)))
         .await
         .unwrap_or_else(|| {
-            let last =
-                job.trouble().map_or_else(String::new, |trouble| format!("; last: {trouble}"));
+            let last = job
+                .last_error()
+                .map_or_else(String::new, |last_error| format!("; last: {last_error}"));
             let message =
                 format!("no agent has checked the root disk, and nothing was written{last}");
             Err(Failure::new(Reason::TimedOut, message))

@@ -18,16 +18,16 @@ use super::{
 use crate::retry::RETRY_PAUSE;
 use bessemer_domain::model::node::StepKind;
 
-/// Does a step, as a part of the plan's trace.
+/// Runs a step within the plan's trace.
 pub(crate) async fn run(context: &Context, job: &Job) {
     let span = tracing::trace_span!(target: trace::TARGET, "attempt", claim.epoch = job.epoch.0);
     job.trace.join(&span);
-    from_report_to_report(context, job).instrument(span).await;
+    run_and_report(context, job).instrument(span).await;
 }
 
-/// Does a step from report to report. Ends without a word when the claim or the plan is gone: whoever holds them now
-/// goes on.
-async fn from_report_to_report(context: &Context, job: &Job) {
+/// Runs a step, and reports its start and result. Returns silently if the claim or the plan is
+/// gone, because the current holder continues.
+async fn run_and_report(context: &Context, job: &Job) {
     // Reported before the step starts, so that the failure does not power the machine off.
     let checks = async {
         preflight::check(context, job).await?;
@@ -75,7 +75,7 @@ async fn finish(context: &Context, job: &Job, last: StepReport) {
     }
     let mut told = report(context, job, last).await;
     if let Err(Rejection::Invalid(invalid)) = &told {
-        // Done once more, the step would end with the same.
+        // Repeating the step would produce the same invalid result.
         let (reason, message) = (Reason::ResultRefused.as_str().to_owned(), invalid.to_string());
         told = report(context, job, StepReport::Failed { reason, message }).await;
     }
@@ -89,8 +89,8 @@ fn timed_out(context: &Context, job: &Job) -> StepReport {
     let limit = (job.step.limit() + job.deadline.extension()).as_secs();
     let conflict = node_of(context, job).ok().and_then(|node| node.machine.lookup_conflict);
     let because = conflict
-        .or_else(|| job.trouble())
-        .map_or_else(String::new, |trouble| format!("; last: {trouble}"));
+        .or_else(|| job.last_error())
+        .map_or_else(String::new, |last_error| format!("; last: {last_error}"));
     StepReport::Failed {
         reason: Reason::TimedOut.as_str().to_owned(),
         message: format!(

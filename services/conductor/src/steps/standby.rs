@@ -1,4 +1,5 @@
-//! Saves boots: keeps the agent after a plan (fast track), boots it while the image is prepared, and reuses such an agent.
+//! Saves boots: keeps the agent after a plan (fast track), boots it while the image is prepared,
+//! and reuses such an agent.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -17,7 +18,8 @@ use crate::agent::sessions::Session;
 /// A cached image or a wrong URL is known within this time, and then needs no early boot.
 const HEAD_START: Duration = Duration::from_secs(2);
 
-/// The time that an early boot has left once the image is prepared. The next step repeats one that takes longer.
+/// The time that an early boot has left once the image is prepared. The next step repeats one that
+/// takes longer.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn has_fast_track(context: &Context, node: &Node) -> Result<bool, Failure> {
@@ -42,7 +44,8 @@ pub(super) async fn keep_or_power_off(context: &Context, job: &Job) -> Result<St
     Ok(result)
 }
 
-/// Runs `prepare`, and boots the agent meanwhile if the machine runs neither an instance nor an agent.
+/// Runs `prepare`, and boots the agent meanwhile if the machine runs neither an instance nor an
+/// agent.
 pub(super) async fn boot_during<T>(
     context: &Context,
     job: &Job,
@@ -99,12 +102,13 @@ pub(super) async fn reuse(context: &Context, job: &Job) -> Result<Option<Session
         if is_outdated || !has_fast_track(context, &node)? {
             return Ok(None);
         }
-        // The agent looks its node up again: that checks its identity, and its greeting has the current inventory.
+        // The agent looks its node up again: that checks its identity, and its greeting has the
+        // current inventory.
         context.agents.end(job.node);
         false
     } else {
         let bmc = bmc(context, job)?;
-        job.persist(async || bmc.is_on().await).await?
+        job.retry(async || bmc.is_on().await).await?
     };
     let session = if is_booting {
         boot_agent::booting(context, job).await?

@@ -10,21 +10,19 @@ use super::job::{Failure, Job};
 use super::{boot_agent, checkpoint, hardware};
 use crate::bmc::boot_source::renew_boot_source;
 
-/// Switches the machine on: into the agent while one is to run, else into what its boot device says.
+/// Powers the machine on: into the agent if one is expected, and otherwise from its boot device.
 pub(super) async fn power_on(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
     if !node_of(context, job)?.expects_agent() {
-        if !job.persist(async || bmc.is_on().await).await? {
-            job.persist(async || {
-                renew_boot_source(context.settings.http_url.as_deref(), &bmc).await
-            })
-            .await?;
+        if !job.retry(async || bmc.is_on().await).await? {
+            job.retry(async || renew_boot_source(context.settings.http_url.as_deref(), &bmc).await)
+                .await?;
         }
-        job.persist(async || bmc.power_on().await).await?;
-    } else if job.persist(async || bmc.is_on().await).await? {
+        job.retry(async || bmc.power_on().await).await?;
+    } else if job.retry(async || bmc.is_on().await).await? {
         boot_agent::connected(context, job, context.settings.limits.silence()).await?;
     } else {
-        // Off as it is, its agent cannot return by itself.
+        // The machine is off, so its agent cannot reconnect.
         boot_agent::booted(context, job).await?;
     }
     Ok(StepResult::Power(PowerState::On))
@@ -38,8 +36,8 @@ pub(super) async fn reboot(context: &Context, job: &Job) -> Result<StepResult, F
         hardware::power_off(context, job).await?;
         let bmc = bmc(context, job)?;
         let http_url = context.settings.http_url.as_deref();
-        job.persist(async || renew_boot_source(http_url, &bmc).await).await?;
-        job.persist(|| checkpoint::start(context, job, &bmc)).await?;
+        job.retry(async || renew_boot_source(http_url, &bmc).await).await?;
+        job.retry(|| checkpoint::start(context, job, &bmc)).await?;
     }
     Ok(StepResult::Power(PowerState::On))
 }
@@ -49,7 +47,7 @@ pub(super) async fn hold() -> Result<StepResult, Failure> {
     std::future::pending().await
 }
 
-/// Lets the time pass that was asked for, counted from when the step was first begun; or waits for the agent.
+/// Waits for the requested time, counted from the step's first attempt, or else for the agent.
 pub(super) async fn wait(
     context: &Context,
     job: &Job,

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::checkpoint::{self, RESTART};
 use super::context::{Context, bmc, node_of};
-use super::job::{Failure, Job, Trouble};
+use super::job::{AttemptError, Failure, Job};
 use super::restart::{check_idle, wait_until_idle};
 use super::{cached_file, read_back, restart};
 use crate::bmc::gate::Bmc;
@@ -47,7 +47,7 @@ pub(super) async fn run(
     }
     wait_until_idle(job, &bmc).await?;
     let inventory =
-        checkpoint::remember(context, job, "inventory", job.persist(|| versions(&bmc))).await?;
+        checkpoint::remember(context, job, "inventory", job.retry(|| versions(&bmc))).await?;
     let targets = targets(context, job, &bmc, step, images).await?;
     if targets.is_empty() {
         return Ok(());
@@ -56,15 +56,15 @@ pub(super) async fn run(
     let mut staged = Vec::new();
     for target in &targets {
         let attempt = async || match install(context, job, &bmc, target).await {
-            // A busy BMC may refuse in words that sound final.
-            Err(Trouble::Final(failure)) if Instant::now() < busy_until => {
-                Err(Trouble::Passing(failure.message))
+            // A busy BMC may return an error that looks permanent.
+            Err(AttemptError::Permanent(failure)) if Instant::now() < busy_until => {
+                Err(AttemptError::Transient(failure.message))
             }
             result => result,
         };
         let name = format!("image_{}", target.index);
         let send = async {
-            let task = job.persist(attempt).await?;
+            let task = job.retry(attempt).await?;
             if bmc.take_task_success() && task.is_none() {
                 checkpoint::mark(context, job, &confirmation(target)).await?;
             }
@@ -111,7 +111,7 @@ fn confirmation(target: &Target<'_>) -> String {
 }
 
 /// The name and version of each running component.
-async fn versions(bmc: &Bmc<'_>) -> Result<Vec<String>, Trouble> {
+async fn versions(bmc: &Bmc<'_>) -> Result<Vec<String>, AttemptError> {
     Ok(bmc
         .firmware()
         .await?
@@ -140,7 +140,7 @@ async fn targets<'a>(
         let mut all = Vec::new();
         for image in images {
             all.push(
-                job.persist(|| bmc.firmware_version(&image.component)).await?.unwrap_or_default(),
+                job.retry(|| bmc.firmware_version(&image.component)).await?.unwrap_or_default(),
             );
         }
         Ok(all)
@@ -190,7 +190,7 @@ async fn verify(
         if expected.is_met_by(&now)
             || (expected.version.is_none() && !now.is_empty() && now != *before)
         {
-            return Ok::<_, Trouble>(Ok(updated_note(name, &now)));
+            return Ok::<_, AttemptError>(Ok(updated_note(name, &now)));
         }
         if may_be_any && let Some(changed) = changed(inventory, &bmc.firmware().await?) {
             return Ok(Ok(format!(
@@ -221,7 +221,7 @@ async fn verify(
             applied => applied.map(|()| "the BMC no longer shows the new version")?,
         }
     };
-    match job.persist(read).await? {
+    match job.retry(read).await? {
         Ok(note) => read_back::note(context, job, note).await,
         Err(_) => read_back::not_verified(context, job, &format!("{name}: {cause}")).await,
     }
@@ -242,9 +242,10 @@ fn restarts_bmc_later(context: &Context, job: &Job) -> Result<bool, Failure> {
     Ok(steps.any(|step| matches!(step, FirmwareStep::ResetBmc { restart: true, .. })))
 }
 
-/// Returns when firmware that the previous conductor restarted the machine for is done. Only an agent can show that.
+/// Returns when firmware that the previous conductor restarted the machine for is done. Only an
+/// agent can show that.
 async fn wait_until_safe(context: &Context, job: &Job, bmc: &Bmc<'_>) -> Result<(), Failure> {
-    if !job.persist(async || bmc.is_on().await).await? {
+    if !job.retry(async || bmc.is_on().await).await? {
         return Ok(());
     }
     if !node_of(context, job)?.expects_agent() {
@@ -260,7 +261,7 @@ async fn install(
     job: &Job,
     bmc: &Bmc<'_>,
     target: &Target<'_>,
-) -> Result<Option<StagedTask>, Trouble> {
+) -> Result<Option<StagedTask>, AttemptError> {
     let FirmwareImage { component, url, .. } = target.image;
     let checksum = target.expected.checksum.as_deref().unwrap_or_default();
     if !checksum.is_empty() {

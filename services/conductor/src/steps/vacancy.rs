@@ -29,7 +29,7 @@ pub(super) async fn check_power(context: &Context, job: &Job) -> Result<(), Fail
         return Ok(());
     }
     let bmc = bmc(context, job)?;
-    if job.persist(|| bmc.is_on()).await? {
+    if job.retry(|| bmc.is_on()).await? {
         return Err(refusal("it is powered on"));
     }
     let mut steps = plan.iter().flat_map(|plan| &plan.steps).map(|planned| &planned.step);

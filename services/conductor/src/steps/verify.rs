@@ -18,7 +18,7 @@ const SLOW_FACTOR: u32 = 5;
 pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     Box::pin(standby::end_idle_agent(context, job)).await?;
     let bmc = bmc(context, job)?;
-    let on = job.persist(async || bmc.is_on().await).await?;
+    let on = job.retry(async || bmc.is_on().await).await?;
     let power = if on { PowerState::On } else { PowerState::Off };
     let node = node_of(context, job)?;
     if machine::is_simulated(&node) {

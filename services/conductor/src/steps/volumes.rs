@@ -10,7 +10,7 @@ use bessemer_hardware::{StagedTask, Volume, WantedVolume};
 use serde_json::json;
 
 use super::context::{Context, bmc, node_of};
-use super::job::{Failure, Job, Trouble};
+use super::job::{AttemptError, Failure, Job};
 use super::{boot_agent, checkpoint, protection, read_back, restart};
 use crate::bmc::identity::BmcError;
 
@@ -42,7 +42,8 @@ pub(super) async fn apply(
     configure(context, job, apply.delete_existing, &requests).await
 }
 
-/// Success means that the BMC shows the result. Volumes that exist as requested are kept, so this is idempotent.
+/// Success means that the BMC shows the result. Volumes that exist as requested are kept, so this
+/// is idempotent.
 async fn configure(
     context: &Context,
     job: &Job,
@@ -50,7 +51,7 @@ async fn configure(
     requests: &[VolumeRequest],
 ) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
-    let read = async || job.persist(async || bmc.volumes().await).await;
+    let read = async || job.retry(async || bmc.volumes().await).await;
     let before =
         checkpoint::remember(context, job, "before", async { Ok(describe(&read().await?)) })
             .await?;
@@ -79,10 +80,11 @@ async fn configure(
             left,
         ))
         .await?;
-        let missing =
-            || Trouble::Passing("the controller does not show all new volumes yet".to_owned());
+        let missing = || {
+            AttemptError::Transient("the controller does not show all new volumes yet".to_owned())
+        };
         let created: Vec<_> = job
-            .persist(async || {
+            .retry(async || {
                 bmc.match_volumes(&wanted)
                     .await?
                     .into_iter()
@@ -130,7 +132,7 @@ async fn delete_unprotected(
         read_back::note(context, job, note).await?;
     }
     let bmc = bmc(context, job)?;
-    let fixed = job.persist(|| bmc.fixed_controllers()).await?;
+    let fixed = job.retry(|| bmc.fixed_controllers()).await?;
     let left = || async {
         let volumes = bmc.volumes().await?.into_iter();
         let left = volumes
@@ -171,17 +173,17 @@ async fn in_rounds<S, L>(
 ) -> Result<bool, Failure>
 where
     S: Future<Output = Result<Vec<StagedTask>, BmcError>>,
-    L: Future<Output = Result<Vec<String>, Trouble>>,
+    L: Future<Output = Result<Vec<String>, AttemptError>>,
 {
     let mut open =
-        checkpoint::remember(context, job, &format!("{name}_open"), job.persist(&left)).await?;
+        checkpoint::remember(context, job, &format!("{name}_open"), job.retry(&left)).await?;
     if !open.is_empty() {
         checkpoint::mark(context, job, Checkpoint::CHANGES_VOLUMES).await?;
     }
     // Each change may need one restart to prepare it, and one to apply it.
     for round in 0..=2 * open.len() {
         let staged =
-            checkpoint::staged(context, job, &format!("{name}_sent_{round}"), job.persist(&send))
+            checkpoint::staged(context, job, &format!("{name}_sent_{round}"), job.retry(&send))
                 .await?;
         let changes = staged.iter().filter(|task| !task.is_preparation()).count();
         let expected = if staged.is_empty() { 0 } else { open.len().saturating_sub(changes) };
@@ -193,7 +195,7 @@ where
                 Ok(left().await?.into_iter().nth_back(expected))
             })
             .await?;
-            job.persist(&left).await
+            job.retry(&left).await
         });
         open =
             checkpoint::remember(context, job, &format!("{name}_applied_{round}"), applied).await?;
@@ -204,7 +206,8 @@ where
     Err(Failure::new(Reason::NotApplied, format!("after several restarts, {}", open.join("; "))))
 }
 
-/// Whether a later step has the agent work on disks. Its kernel need not notice new volumes without a boot.
+/// Whether a later step has the agent work on disks. Its kernel need not notice new volumes without
+/// a boot.
 fn agent_works_later(context: &Context, job: &Job) -> Result<bool, Failure> {
     use bessemer_domain::model::node::Step::{CreateVolumes, DeleteVolumes};
     let node = node_of(context, job)?;

@@ -1,4 +1,5 @@
-//! The HTTP API of ironic-python-agent: one command at a time, whose result is asked for until it is there.
+//! A client for the HTTP API of ironic-python-agent, which runs one command at a time and is polled
+//! for the result.
 
 use std::time::Duration;
 
@@ -9,16 +10,15 @@ use reqwest::{Client, Method, Response, StatusCode, Url};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// How long it may take to answer anything: it looks at all hardware before it lists its steps.
-const ANSWER_LIMIT: Duration = Duration::from_secs(60);
+/// Request timeout. The agent probes all hardware before it lists its steps.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How often the result of a command is asked for.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+/// Poll interval for a command's result.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Largest answer that is read.
+/// Maximum response size.
 const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// An agent's commands.
 #[derive(Debug, Clone)]
 pub(super) struct Commands {
     http: Client,
@@ -26,13 +26,12 @@ pub(super) struct Commands {
     token: String,
 }
 
-/// Why a command came to nothing.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CommandError {
-    /// The agent may be gone.
+    /// The request failed; the agent may be gone.
     #[error("the agent does not answer")]
     Silent(#[from] reqwest::Error),
-    /// In its words.
+    /// The agent's error message.
     #[error("the agent reports: {0}")]
     Refused(String),
 }
@@ -57,9 +56,9 @@ impl Commands {
                 "is not an http:// or https:// URL",
             )
         })?;
-        // Whom it trusts is told by whoever holds the token; nobody else's certificate will do.
+        // Trust only the certificate from the heartbeat, which the agent token has authenticated.
         let mut http = bessemer_runtime::http_client()
-            .timeout(ANSWER_LIMIT)
+            .timeout(REQUEST_TIMEOUT)
             .redirect(reqwest::redirect::Policy::none());
         if let Some(certificate) = &heartbeat.agent_verify_ca {
             let wrong = |_| Invalid::new("agent_verify_ca", "", "is not a certificate in PEM");
@@ -71,25 +70,26 @@ impl Commands {
         Ok(Self { http, url, token: heartbeat.agent_token.clone() })
     }
 
-    /// Whether it is there; if not, why one would think so.
+    /// Checks that the agent responds.
     pub(super) async fn look(&self) -> Result<(), CommandError> {
         let asked = self.http.get(self.at("v1/status")).send().await;
         asked.and_then(Response::error_for_status).map_err(reqwest::Error::without_url)?;
         Ok(())
     }
 
-    /// Runs a command to its end. One that is running already, which another conductor may have begun, is waited for.
+    /// Runs a command to completion. First waits for any running command, which another conductor
+    /// may have started.
     pub(super) async fn run(&self, name: &str, params: Value) -> Result<Value, CommandError> {
         let body = json!({ "name": name, "params": params });
         let mut answer = loop {
             match self.ask(Method::POST, "v1/commands/", Some(&body)).await? {
-                (StatusCode::CONFLICT, _) => tokio::time::sleep(ASK_EVERY).await,
+                (StatusCode::CONFLICT, _) => tokio::time::sleep(POLL_INTERVAL).await,
                 (status, said) => break answer_of(status, said)?,
             }
         };
         loop {
             match answer.command_status.as_str() {
-                "RUNNING" => tokio::time::sleep(ASK_EVERY).await,
+                "RUNNING" => tokio::time::sleep(POLL_INTERVAL).await,
                 "SUCCEEDED" => return Ok(answer.command_result),
                 _ => return Err(CommandError::Refused(words(&answer.command_error))),
             }
@@ -99,7 +99,8 @@ impl Commands {
         }
     }
 
-    /// Asks until there is an answer, where it does no harm to ask twice. Whether the agent is still there is for others to judge.
+    /// Retries until the agent responds, if the request is safe to repeat. Liveness is checked
+    /// separately.
     async fn ask(
         &self,
         method: Method,
@@ -114,7 +115,7 @@ impl Commands {
             match request.send().await {
                 Ok(response) => break response,
                 Err(error) if method == Method::GET || error.is_connect() => {
-                    tokio::time::sleep(ASK_EVERY).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 Err(error) => return Err(error.without_url().into()),
             }
@@ -129,7 +130,7 @@ impl Commands {
         Ok((response.status(), said))
     }
 
-    /// Where a command is, with the proof that it is for us to give it.
+    /// The URL of `path`, with the agent token.
     fn at(&self, path: &str) -> Url {
         let mut url = self.url.clone();
         url.set_path(path);
@@ -148,7 +149,7 @@ fn answer_of(status: StatusCode, said: Vec<u8>) -> Result<Answer, CommandError> 
     Err(CommandError::Refused(format!("{status} {}", words(&said))))
 }
 
-/// What an error of the agent's says for a person.
+/// Extracts the human-readable message from an agent error.
 fn words(error: &Value) -> String {
     let said = ["details", "message", "faultstring"].map(|key| error[key].as_str());
     said.into_iter().flatten().next().map_or_else(|| error.to_string(), str::to_owned)

@@ -1,5 +1,6 @@
-//! The adapter for ironic-python-agent. Members relay its heartbeats here. For each agent the adapter holds an ordinary agent
-//! session within this process, and turns its tasks into calls of the agent's HTTP API.
+//! The adapter for ironic-python-agent. Members relay its heartbeats here. For each agent the
+//! adapter holds an ordinary agent session within this process, and turns its tasks into calls of
+//! the agent's HTTP API.
 //!
 //! Nothing is stored. After a takeover, the agent's next heartbeat reaches the new conductor.
 
@@ -72,7 +73,8 @@ impl PythonAgentRelayService for PythonAgents {
             agent_token,
             inventory.unwrap_or_default(),
         );
-        // The response waits, or the agent's first heartbeat would open a session without the inventory.
+        // The response waits, or the agent's first heartbeat would open a session without the
+        // inventory.
         tokio::time::timeout(RECORD_TIMEOUT, tokio::spawn(report)).await.ok();
         Ok(Response::new(RelayResponse {}))
     }

@@ -34,7 +34,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long the replica may lag behind the member that relayed a request.
 const REPLICA_LAG_MAX: Duration = Duration::from_secs(5);
 
-/// An agent that fails so many probes in a row is gone.
+/// An agent that fails `FAILED_PROBES_MAX` consecutive probes is considered gone.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const FAILED_PROBES_MAX: u32 = 3;
 
@@ -113,7 +113,8 @@ fn hello(node: NodeId, token: &str) -> AgentHello {
     }
 }
 
-/// Opens one session after another, for as long as the token is the node's and the node is this conductor's.
+/// Opens one session after another, for as long as the token is the node's and the node is this
+/// conductor's.
 async fn hold_sessions(host: &Host, node: NodeId, hello: AgentHello, commands: Option<Commands>) {
     let mut sessions = Sessions::new(
         PythonAgent {
@@ -162,7 +163,8 @@ async fn offered(
         let managers = listed[key].as_object().into_iter().flatten();
         let steps = managers.flat_map(|(_, steps)| steps.as_array().into_iter().flatten());
         for mut step in steps.filter_map(offered_step) {
-            // A priority makes a step part of a `custom-agent` deployment, which a clean step must never be.
+            // A priority makes a step part of a `custom-agent` deployment, which a clean step must
+            // never be.
             if key == "clean_steps" {
                 step.priority = 0;
             }
@@ -190,26 +192,26 @@ fn offered_step(step: &Value) -> Option<OfferedStep> {
     })
 }
 
-/// An ironic-python-agent, as the session has it.
+/// The session's backend for an ironic-python-agent.
 struct PythonAgent {
     http_url: Option<String>,
     replica: Replica,
     node: NodeId,
-    /// None before it has said where it takes them.
+    /// `None` until the agent has reported its callback URL.
     commands: Option<Commands>,
 }
 
-/// A task that is a command to it. The agent knows no progress, and cannot be stopped.
-struct Commanded {
+/// A task that runs as an agent command. The agent reports no progress, and cannot cancel it.
+struct CommandTask {
     task_id: String,
     step: String,
     work: JoinHandle<Result<TaskSucceeded, Refusal>>,
 }
 
 impl Agent for PythonAgent {
-    type Running = Commanded;
+    type Running = CommandTask;
 
-    fn begin(&mut self, wanted: Wanted) -> Commanded {
+    fn begin(&mut self, wanted: Wanted) -> CommandTask {
         let step = step_of(wanted.task.as_ref());
         tracing::info!(node.id = %self.node, task.id = wanted.task_id, step, "sent to ironic-python-agent");
         let (replica, node, commands) = (self.replica.clone(), self.node, self.commands.clone());
@@ -219,21 +221,21 @@ impl Agent for PythonAgent {
             let commands = commands.ok_or(Refusal { reason: Reason::AgentSilent, message })?;
             work::perform(&replica, http_url.as_deref(), node, &commands, task).await
         });
-        Commanded { task_id: wanted.task_id, step, work }
+        CommandTask { task_id: wanted.task_id, step, work }
     }
 
-    /// Kept by the agent's boot: a new one has a new token, and a new adapter.
+    /// The epoch need not be stored: each boot of the agent has a new token and a new adapter.
     fn keep_epoch(&mut self, _epoch: u64) -> Result<(), Box<dyn Error + Send + Sync>> {
         Ok(())
     }
 
-    /// It does not say.
+    /// The agent does not report its memory use.
     fn resident_bytes(&self) -> u64 {
         0
     }
 }
 
-impl RunningTask for Commanded {
+impl RunningTask for CommandTask {
     fn task_id(&self) -> &str {
         &self.task_id
     }
@@ -243,7 +245,7 @@ impl RunningTask for Commanded {
         Progress { step: self.step.clone(), message, ..Progress::default() }
     }
 
-    /// It was told a URL of the content, which any packing has.
+    /// Task updates do not matter: the agent's URL names the content, whichever pack holds it.
     fn tell(&self, _task: Option<&Task>) -> bool {
         true
     }
@@ -266,7 +268,7 @@ impl RunningTask for Commanded {
     }
 }
 
-impl Drop for Commanded {
+impl Drop for CommandTask {
     fn drop(&mut self) {
         self.work.abort();
     }

@@ -1,4 +1,5 @@
-//! Tasks as commands of ironic-python-agent. What it has no command for is refused by name.
+//! Translates tasks to commands of ironic-python-agent. An unsupported task fails with an error
+//! that names it.
 
 use std::time::Instant;
 
@@ -28,10 +29,8 @@ use crate::http::config_drives::encoded_config_drive;
 const STEPS_IGNORING_SKIPPED_DISKS: [&str; 4] =
     ["burnin_disk", "apply_configuration", "create_configuration", "delete_configuration"];
 
-/// Why a task was not done.
 #[derive(Debug)]
 pub(super) struct Refusal {
-    /// Stable.
     pub(super) reason: Reason,
     pub(super) message: String,
 }
@@ -46,7 +45,7 @@ impl From<CommandError> for Refusal {
     }
 }
 
-/// The node and its ports as the agent's hardware managers want them.
+/// The node and its ports in the format of the agent's hardware managers.
 pub(super) fn node_and_ports(replica: &Replica, node: NodeId) -> Value {
     replica.look(|state| {
         let ports = state.ports().of(node);
@@ -58,7 +57,7 @@ pub(super) fn node_and_ports(replica: &Replica, node: NodeId) -> Value {
     })
 }
 
-/// Has the agent do a task.
+/// Runs a task on the agent.
 pub(super) async fn perform(
     replica: &Replica,
     http_url: Option<&str>,
@@ -77,7 +76,8 @@ pub(super) async fn perform(
             let response = commands.run("standby.prepare_image", params).await?;
             Done::WriteImage(written(replica, node, &response, began))
         }
-        // The agent has no command for it. It got the drive with the image, or its deploy steps did.
+        // The agent has no command for it. It got the drive with the image, or its deploy steps
+        // did.
         Some(Task::WriteConfigDrive(_)) => Done::ConfigDrive(ConfigDriveReport::default()),
         Some(Task::Sync(_)) => {
             commands.run("standby.sync", json!({})).await?;
@@ -156,7 +156,8 @@ async fn step(
     Ok(commands.run("clean.execute_clean_step", params).await?)
 }
 
-/// An in-band deploy step. It gets the node's `instance_info`, from which such steps read their image.
+/// An in-band deploy step. It gets the node's `instance_info`, from which such steps read their
+/// image.
 async fn deploy_step(
     replica: &Replica,
     http_url: Option<&str>,
@@ -185,7 +186,8 @@ fn instance_info(node: &Node) -> JsonMap {
     info
 }
 
-/// What the agent is told of an image. From our cache it streams the raw bytes; anything else it reads itself.
+/// The agent's `image_info`. It streams raw bytes from an image cache, and downloads other sources
+/// itself.
 fn image_info(replica: &Replica, node: NodeId, task: &WriteImageTask) -> Result<Value, Refusal> {
     if task.partitions.is_some() {
         let message = "ironic-python-agent gets images of whole disks only; boot our own deploy ramdisk for others";
@@ -209,7 +211,8 @@ fn image_info(replica: &Replica, node: NodeId, task: &WriteImageTask) -> Result<
             image["urls"] = json!([raw.url]);
             image["os_hash_algo"] = raw.hash_algo.as_str().into();
             image["os_hash_value"] = raw.hash_value.as_str().into();
-            // The agent streams a raw image unchecked. It finds out the format only of an image that it has downloaded.
+            // The agent streams a raw image unchecked. It finds out the format only of an image
+            // that it has downloaded.
             image["stream_raw_images"] = (raw.disk_format == "raw").into();
             image["disk_format"] =
                 Some(raw.disk_format.as_str()).filter(|format| !format.is_empty()).into();
@@ -222,7 +225,7 @@ fn image_info(replica: &Replica, node: NodeId, task: &WriteImageTask) -> Result<
     Ok(image)
 }
 
-/// What is known of the image on the disk.
+/// Builds the write report from the agent's result.
 fn written(replica: &Replica, node: NodeId, said: &Value, began: Instant) -> WriteReport {
     // `prepare_image: image (…) written to device /dev/sda root_uuid=…`
     let words = said["result"].as_str().unwrap_or_default();
@@ -232,7 +235,7 @@ fn written(replica: &Replica, node: NodeId, said: &Value, began: Instant) -> Wri
     WriteReport {
         device: device.unwrap_or_default().to_owned(),
         image_bytes: size_bytes.unwrap_or_default(),
-        // All of it goes over the wire, zeros too.
+        // The whole image is transferred, including zeros.
         wire_bytes: size_bytes.unwrap_or_default(),
         duration: began.elapsed().try_into().ok(),
         ..WriteReport::default()

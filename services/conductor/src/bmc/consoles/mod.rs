@@ -1,6 +1,7 @@
-//! Serial consoles of machines: who has one open, and the gRPC service by which members of the API bring people to them.
+//! Serial consoles, and the gRPC service through which members relay them to users.
 //!
-//! A console is one person's at a time. However one ends that was open, the next one waits until its BMC has let go of it.
+//! A console has one user at a time. However a session ends, the next one waits until the BMC has
+//! released the console.
 
 mod recorder;
 mod transcript;
@@ -16,7 +17,7 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_hardware::SerialConsole;
 use bessemer_proto::v1::conductor_console_service_server::ConductorConsoleService;
 use bessemer_proto::v1::console_request::Request as Asked;
-use bessemer_proto::v1::console_response::Response as Told;
+use bessemer_proto::v1::console_response::Response as ConsoleMessage;
 use bessemer_proto::v1::{ConsoleOpened, ConsoleRequest, ConsoleResponse, OpenConsole};
 use bessemer_runtime::chain;
 use bessemer_wire::{Failure, console};
@@ -34,23 +35,23 @@ use crate::bmc::identity::BmcError;
 use crate::cluster::epoch::Epoch;
 use crate::logs::Logs;
 
-/// A console at which nothing is typed or printed for so long ends, as by Ironic's `[console] terminal_timeout`.
+/// Idle timeout, like Ironic's `[console] terminal_timeout`.
 const IDLE_MAX: Duration = Duration::from_secs(600);
 
-/// How long it may take until this conductor knows that it has a node, of which a member knows already.
+/// How long the replica may lag behind a member in assigning a node to this conductor.
 const ADMISSION_LIMIT: Duration = Duration::from_secs(1);
 
-/// How long BMCs may take to let go when this conductor stops.
-const FAREWELL_LIMIT: Duration = Duration::from_secs(5);
+/// Timeout for BMCs to close their consoles at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Messages that may wait for the network.
+/// Capacity of the outgoing queue.
 const OUTBOX_MESSAGES: usize = 4;
 
-/// Most that is read at once of what a machine prints.
+/// Size of the read buffer for console output.
 const PRINTED_BYTES_MAX: usize = 4096;
 
-/// Why a console ends whose node another conductor has by now, or will have.
-const GIVEN_AWAY: &str = "its conductor has released the node; open it again";
+/// The close reason when the node moves to another conductor.
+const NODE_RELEASED: &str = "its conductor has released the node; open it again";
 
 type Outbox = mpsc::Sender<Result<ConsoleResponse, Status>>;
 
@@ -65,14 +66,14 @@ pub(crate) struct Consoles {
     recorded: Arc<Mutex<HashSet<NodeId>>>,
 }
 
-/// Who has a console open.
+/// The current user of a console.
 #[derive(Clone)]
 struct Holder {
     actor: String,
     since: Instant,
     /// A recorder gives way to anyone.
     is_recorder: bool,
-    /// Is told who takes it over.
+    /// Receives the name of a user who takes the console over.
     successor: mpsc::Sender<String>,
 }
 
@@ -87,11 +88,11 @@ impl Consoles {
         }
     }
 
-    /// Returns when this conductor is to stop, and its consoles have ended: they do with its lease.
+    /// Waits for shutdown, and then for the consoles, which close when the lease ends.
     pub(crate) async fn end_with(self, stop: CancellationToken) {
         stop.cancelled().await;
         self.running.close();
-        if timeout(FAREWELL_LIMIT, self.running.wait()).await.is_err() {
+        if timeout(SHUTDOWN_TIMEOUT, self.running.wait()).await.is_err() {
             tracing::warn!("stopped before all BMCs had closed their consoles");
         }
     }
@@ -101,7 +102,7 @@ impl Consoles {
         state.node(node).and_then(|node| state.owner(node)) == Some(&self.gate.cluster.own.id)
     }
 
-    /// Returns once the node is another conductor's, or may be.
+    /// Returns once the node has moved or the lease has ended.
     async fn lost(&self, node: NodeId) {
         let moved = self.gate.cluster.replica.until(|state| (!self.has(state, node)).then_some(()));
         let mut lease = self.gate.cluster.lease.clone();
@@ -112,7 +113,7 @@ impl Consoles {
         tokio::select! { () = moved => {}, () = released => {} }
     }
 
-    /// Has somebody at a machine's console until either side ends it.
+    /// Serves a console session until either side closes it.
     async fn serve(
         self,
         node: NodeId,
@@ -129,12 +130,12 @@ impl Consoles {
             Err(failure) => Some(failure),
         };
         if let Some(failure) = failure {
-            // Who asked may have gone.
+            // The client may have disconnected.
             outbox.send(Err(failure.into())).await.ok();
         }
     }
 
-    /// Makes a console the caller's. Who takes it over from them will be told by what this returns.
+    /// Acquires the console. The returned channel receives the name of any user who takes it over.
     async fn take(
         &self,
         node: NodeId,
@@ -163,7 +164,7 @@ impl Consoles {
                 let (node, held_for) = (open.node.clone(), since.elapsed());
                 return Err(Failure::ConsoleInUse { node, holder, held_for });
             }
-            // Another one may have told them already.
+            // Another takeover may already have notified the holder.
             successor.try_send(open.actor.clone()).ok();
             // The sender lives as long as `self`.
             let is_gone = |it: &Holder| it.since != since;
@@ -171,7 +172,8 @@ impl Consoles {
         }
     }
 
-    /// Opens a console that is the caller's, and carries it to its end: why that came, if not by the caller's wish.
+    /// Opens an acquired console and relays it. Returns the close reason, unless the client closed
+    /// it.
     async fn hold(
         &self,
         node: NodeId,
@@ -183,7 +185,7 @@ impl Consoles {
         let mut end = pin!(async {
             tokio::select! {
                 () = outbox.closed() => None,
-                () = self.lost(node) => Some(GIVEN_AWAY.to_owned()),
+                () = self.lost(node) => Some(NODE_RELEASED.to_owned()),
                 Some(actor) = successor.recv() => Some(format!("{actor} has taken it over")),
             }
         });
@@ -191,7 +193,7 @@ impl Consoles {
         let opened = tokio::select! {
             opened = &mut opening => opened,
             reason = &mut end => {
-                // Who comes next gets the console when the BMC has let go of it.
+                // The next user must wait until the BMC has released the console.
                 if let Ok(SerialConsole { line, end }) = opening.await {
                     drop(line);
                     end.await.ok();
@@ -214,7 +216,7 @@ impl Consoles {
             reason = carry(line, requests, outbox, record) => reason,
             reason = end => reason,
         };
-        // The line is gone by now, which is what the machine's side ends by.
+        // The line has been dropped, which ends the BMC's side.
         let reason = match (reason, machine_end.await) {
             (None, Ok(Err(error))) => Some(chain(&error)),
             (reason, _) => reason,
@@ -234,7 +236,8 @@ impl Consoles {
     }
 }
 
-/// Carries what is typed and what is printed, until the machine's side ends: why that is to be, if it is for the caller to know.
+/// Relays input and output until the machine's side ends. Returns a close reason for the client, if
+/// there is one.
 async fn carry(
     line: DuplexStream,
     mut requests: Streaming<ConsoleRequest>,
@@ -252,17 +255,19 @@ async fn carry(
                 break;
             }
         }
-        // What was typed is still on its way, and what is printed then, too.
+        // Input may still be in flight, so keep relaying the output.
         typed.shutdown().await.ok();
         std::future::pending::<()>().await;
     };
     let show = async {
         let mut bytes = vec![0; PRINTED_BYTES_MAX];
-        let mut is_heard = outbox.send(told(Told::Opened(ConsoleOpened {}))).await.is_ok();
+        let mut is_heard =
+            outbox.send(told(ConsoleMessage::Opened(ConsoleOpened {}))).await.is_ok();
         while is_heard && let Ok(count @ 1..) = printed.read(&mut bytes).await {
             heard.notify_one();
             record(&bytes[..count]);
-            is_heard = outbox.send(told(Told::Printed(bytes[..count].to_vec()))).await.is_ok();
+            is_heard =
+                outbox.send(told(ConsoleMessage::Printed(bytes[..count].to_vec()))).await.is_ok();
         }
     };
     let idle = async { while timeout(IDLE_MAX, heard.notified()).await.is_ok() {} };
@@ -292,7 +297,7 @@ impl ConductorConsoleService for Consoles {
             state.node(node).filter(|_| self.has(state, node)).map(|node| node.label())
         });
         match timeout(ADMISSION_LIMIT, known).await {
-            // As people call it, for those who are told something of it.
+            // Use the node's display name in messages.
             Ok(label) if self.gate.cluster.has_lease() => open.node = label,
             Ok(_) | Err(_) => return Err(Failure::NoConductorOnline { node: open.node }.into()),
         }

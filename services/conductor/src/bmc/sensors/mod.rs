@@ -1,4 +1,5 @@
-//! Reads the sensors and event logs of this conductor's nodes. They are soft state; only a change of the overall health is recorded.
+//! Reads the sensors and event logs of this conductor's nodes. They are soft state; only a change
+//! of the overall health is recorded.
 
 mod metrics;
 
@@ -22,7 +23,7 @@ use crate::cluster::epoch::Epoch;
 use crate::config::SensorsConfig;
 pub(crate) use metrics::SensorMetrics;
 
-/// BMCs that the background reads at a time.
+/// Maximum number of concurrent background reads.
 const AT_ONCE: usize = 100;
 
 /// OpenBMC needs a request for each sensor.
@@ -58,7 +59,8 @@ impl Readings {
         Self { gate, rejected_logins, config, nodes: watch::Sender::default() }
     }
 
-    /// Marks the node as being read, unless that is so already or its reading is younger than `age`.
+    /// Marks the node as being read, unless that is so already or its reading is younger than
+    /// `age`.
     fn begin(&self, node: NodeId, age: Duration) -> bool {
         self.nodes.send_if_modified(|nodes| {
             if nodes.get(&node).is_some_and(|(at, health)| health.is_reading || at.elapsed() < age)
@@ -72,7 +74,8 @@ impl Readings {
     }
 }
 
-/// The node's latest reading. If there is none, or with `refresh`, a read is started and briefly waited for.
+/// The node's latest reading. If there is none, or with `refresh`, a read is started and briefly
+/// waited for.
 pub(crate) async fn latest(readings: &Arc<Readings>, node: &Node, refresh: bool) -> NodeHealth {
     let age = if refresh {
         FRESH
@@ -125,7 +128,7 @@ pub(crate) async fn run(readings: Arc<Readings>) {
             while reads.len() >= AT_ONCE {
                 reads.join_next().await;
             }
-            // A step needs the BMC more.
+            // Leave the BMC to a running step.
             let node = readings
                 .gate
                 .cluster

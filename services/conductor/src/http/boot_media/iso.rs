@@ -1,4 +1,5 @@
-//! Lays out a bootable ISO for a kernel and a ramdisk without their contents, which are read from the image cache on demand.
+//! Lays out a bootable ISO for a kernel and a ramdisk without their contents, which are read from
+//! the image cache on demand.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -40,7 +41,8 @@ struct SparseBlocks {
 }
 
 impl Layout {
-    /// Lays out the ISO for a kernel and a ramdisk of these sizes. The same inputs give the same bytes on every conductor.
+    /// Lays out the ISO for a kernel and a ramdisk of these sizes. The same inputs give the same
+    /// bytes on every conductor.
     pub(super) fn new(
         loaders: &Path,
         sizes: [u64; 2],

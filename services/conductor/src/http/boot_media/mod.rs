@@ -1,7 +1,8 @@
-//! The files that a `ramdisk` deployment boots, where the machine cannot fetch them itself: `file://` URLs, and the ISO that
-//! virtual media needs around a kernel and a ramdisk.
+//! The files that a `ramdisk` deployment boots, where the machine cannot fetch them itself:
+//! `file://` URLs, and the ISO that virtual media needs around a kernel and a ramdisk.
 //!
-//! The image caches hold the contents. A conductor stores nothing, so any conductor serves any node's files.
+//! The image caches hold the contents. A conductor stores nothing, so any conductor serves any
+//! node's files.
 
 mod iso;
 mod serve;

@@ -116,7 +116,8 @@ impl Server {
         ))
     }
 
-    /// Finds the files again after their cache was lost or has evicted them. A response cannot continue with other contents.
+    /// Finds the files again after their cache was lost or has evicted them. A response cannot
+    /// continue with other contents.
     async fn prepare_again(&self, boot: &Boot, before: &Medium) -> io::Result<Arc<Medium>> {
         let medium = self.media.reopen(boot).await.map_err(|error| {
             tracing::warn!(

@@ -1,8 +1,8 @@
-//! Kickstarts: what installers are told, made for each node from a template, and what they say.
+//! Renders each node's kickstart from a template, and receives installers' status reports.
 //!
-//! A template is anybody's who may deploy, so it is rendered in a process of its own ([`sandbox`]). What a deployment depends on
-//! does not depend on it: that the machine is switched off in the end, that the installer calls back, the disk and the config
-//! drive are added behind it, and what comes last in a kickstart counts.
+//! Any user who may deploy can supply a template, so it is rendered in a separate process
+//! ([`sandbox`]). The parts that a deployment relies on are appended to it: the final power-off,
+//! the callbacks, the disk and the config drive. In a kickstart, the last setting wins.
 
 mod sandbox;
 mod serve;
@@ -25,29 +25,29 @@ pub use sandbox::{is_renderer, render_kickstart};
 pub(crate) use serve::router;
 pub(crate) use source::with_source;
 
-/// The template of deployments that bring none, where the configuration has none either.
+/// Used if neither the deployment nor the configuration has a template.
 pub(crate) const DEFAULT_TEMPLATE: &str = include_str!("default.ks.j2");
 
 /// Where cloud-init looks for a config drive that is a directory.
 const SEED: &str = "/var/lib/cloud/seed/config_drive";
 
-/// For an hour, so that a conductor may be gone for a while.
+/// Retries for an hour, to survive a conductor outage.
 const CURL: &str = "curl --silent --show-error --fail --retry 720 --retry-delay 5 --retry-connrefused --connect-timeout 10 \
                     --header 'Content-Type: application/json'";
 
-/// What the installer gave up for, as far as its log tells; without what would end a word of JSON or of the shell.
-const LAST_WORDS: &str =
+/// The end of the installer's log, without characters that are special in JSON or the shell.
+const LOG_TAIL: &str =
     r#"$(tail -n 12 /tmp/anaconda.log | tr -c '[:alnum:]._:/,()=-' ' ' | tail -c 1500)"#;
 
-/// Where an installer gets its kickstart, at the conductor with this URL.
+/// The node's kickstart URL on the conductor at `base`.
 fn url(base: &str, node: NodeId) -> String {
     format!("{base}/v1/kickstart/{node}")
 }
 
-/// What the machine boots to be installed.
+/// The installer's kernel, ramdisk and arguments.
 ///
 /// # Errors
-/// When the words for the kernel are more than it takes.
+/// If the kernel command line is too long.
 pub(crate) fn installer(
     installation: &Installation,
     node: NodeId,
@@ -68,11 +68,11 @@ pub(crate) fn installer(
     Ok(KernelAndRamdisk { kernel, ramdisk, arguments })
 }
 
-/// The kickstart of the node's deployment, from its template. The installer reaches the conductor at `base`, and is known by
-/// the token.
+/// Renders the kickstart of the node's deployment. The installer reaches the conductor at `base`,
+/// and authenticates with `token`.
 ///
 /// # Errors
-/// For a person: what is wrong with the template, and in which line.
+/// A message with the template's error and its line.
 pub(crate) async fn render(
     node: &Node,
     template: &str,
@@ -87,8 +87,8 @@ pub(crate) async fn render(
     let source = source::recorded(template).unwrap_or_else(|| installation.source.clone());
     let variables = variables(node, &source, template, &heartbeat_url, token);
     let mut text = source::add_checksum(&sandbox::render(template, variables).await?, &source);
-    // pykickstart would read the file, or ask the server, on this host. It ends lines in more places than we do, so the word is
-    // taken nowhere.
+    // pykickstart would read the file or fetch the URL from this host. It recognizes more line
+    // breaks than we do, so the directive is rejected anywhere.
     if let Some(at) = text.find("%ksappend") {
         let line = text[..at].matches('\n').count() + 1;
         return Err(format!("line {line}: %ksappend is not taken; use %include"));
@@ -97,7 +97,7 @@ pub(crate) async fn render(
     Ok(text)
 }
 
-/// Ironic's names, as far as there is such a thing here.
+/// The template's variables, under Ironic's names where they apply.
 fn variables(
     node: &Node,
     source: &InstallSource,
@@ -111,7 +111,8 @@ fn variables(
     match source {
         InstallSource::Tree { url } => {
             options["repo_url"] = json!(url);
-            // Ironic gives a tree's URL as `liveimg_url`. Other templates tell a tree by the absence of that variable.
+            // Ironic gives a tree's URL as `liveimg_url`. Other templates tell a tree by the
+            // absence of that variable.
             if template.contains("is_source_a_path") {
                 options["is_source_a_path"] = json!("true");
                 options["liveimg_url"] = json!(url);
@@ -136,7 +137,7 @@ fn variables(
     })
 }
 
-/// What is added behind a template's own words.
+/// The text that is appended to the rendered template.
 fn conclusion(
     node: &Node,
     deployment: &Deployment,
@@ -161,7 +162,7 @@ fn conclusion(
          {seed}\
          \n%post --nochroot\n{}\n%end\n",
         say("start", "the installation begins"),
-        say("error", &format!("the installer gave up; its log ends: {LAST_WORDS}")),
+        say("error", &format!("the installer gave up; its log ends: {LOG_TAIL}")),
         say("end", "the system is installed"),
     ))
 }

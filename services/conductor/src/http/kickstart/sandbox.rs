@@ -1,7 +1,7 @@
-//! Templates are rendered in a process of its own: one that makes it take more memory or time than it may ends that, and
-//! nothing else. The process is this same program under another name, as the image cache's decoder is.
+//! Renders templates in a child process, so that exceeding a memory or time limit kills only that
+//! process. It is this program under another name, like the image cache's decoder.
 //!
-//! minijinja itself reaches no file, no network and no code. A few lines of it can ask for more memory than there is.
+//! minijinja has no access to files, the network or code, but a short template can exhaust memory.
 
 use std::io::{self, Read as _, Write as _};
 use std::process::{ExitCode, Stdio};
@@ -15,22 +15,22 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// By this name a program knows that it is to render.
+/// The `argv[0]` that selects the renderer.
 const NAME: &str = "bessemer-kickstart";
 
-/// Address space: far more than a kickstart needs, for an allocator reserves more than it uses.
+/// Far more than a kickstart needs, because allocators reserve more than they use.
 const ADDRESS_SPACE_BYTES: u64 = 1 << 30;
 
 /// Processor time. A kickstart takes a few milliseconds.
 const CPU_SECONDS: u64 = 5;
 
-/// How long a process may take on a busy host.
+/// Wall-clock timeout, which allows for a busy host.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Instructions of a template: a hundred times those of a long one.
+/// Instruction limit: a hundred times what a long template needs.
 const FUEL: u64 = 1_000_000;
 
-/// Longest kickstart that a template may come to.
+/// Maximum size of a rendered kickstart.
 const TEXT_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -39,10 +39,10 @@ struct Job {
     variables: Value,
 }
 
-/// What a template comes to.
+/// Renders a template in the sandbox.
 ///
 /// # Errors
-/// For a person: what is wrong with it, and in which line.
+/// A message with the template's error and its line.
 pub(super) async fn render(template: &str, variables: Value) -> Result<String, String> {
     let job = serde_json::to_vec(&Job { template: template.to_owned(), variables })
         .map_err(|error| error.to_string())?;
@@ -58,7 +58,7 @@ fn too_much() -> String {
 }
 
 async fn ask(job: &[u8]) -> io::Result<Vec<u8>> {
-    // Nothing of the conductor's is in its environment.
+    // The child must not inherit the conductor's environment.
     let mut child = Command::new("/proc/self/exe")
         .arg0(NAME)
         .env_clear()
@@ -79,7 +79,8 @@ async fn ask(job: &[u8]) -> io::Result<Vec<u8>> {
     Ok(answer)
 }
 
-/// Whether this program was started to render a kickstart. Then [`render_kickstart`] is all it does.
+/// Whether this program was started to render a kickstart. Then [`render_kickstart`] is all it
+/// does.
 #[must_use]
 pub fn is_renderer() -> bool {
     std::env::args_os().next().is_some_and(|name| name == NAME)
@@ -124,7 +125,7 @@ pub(super) fn quote(value: &str) -> Result<String, Error> {
 
 fn evaluate(job: &Job) -> Result<String, String> {
     let mut environment = Environment::new();
-    // A name that is misspelt is an error, but `{% if ks_options.liveimg_url %}` may ask for what is not there.
+    // A misspelt name is an error, but `{% if ks_options.liveimg_url %}` may test an undefined one.
     environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
     environment.set_fuel(Some(FUEL));
     environment.set_keep_trailing_newline(true);
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_is_put_in_and_what_is_not_is_named_with_its_line() {
+    fn renders_variables_and_reports_undefined_ones_with_line() {
         assert_eq!(of("url {{ ks_options.repo_url }}\n").unwrap(), "url http://a/\n");
         assert_eq!(of("{% if ks_options.liveimg_url %}a{% else %}b{% endif %}").unwrap(), "b");
         for wrong in ["a\n{{ ks_options.repo }}", "a\n{% if %}", "a\n{% include '/etc/passwd' %}"] {
@@ -166,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_ends_though_it_would_not() {
+    fn stops_runaway_template() {
         let endless =
             "{% for a in range(9999) %}{% for b in range(9999) %}{% endfor %}{% endfor %}";
         assert!(of(endless).unwrap_err().contains("fuel"));

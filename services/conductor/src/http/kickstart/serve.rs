@@ -1,5 +1,5 @@
-//! Where installers get their kickstarts, and say how far they are: at any conductor, in the clear, as firmware and installers
-//! know no authority of ours.
+//! Serves kickstarts and receives installers' heartbeats, on any conductor. Uses plain HTTP,
+//! because firmware and installers do not trust the cluster's CA.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,21 +25,22 @@ use crate::cluster::{Cluster, Directory};
 use crate::http::boot_report::report_urls;
 use crate::http::origin;
 
-/// How long the cluster may take to answer an installer, which then asks again.
+/// Timeout for the cluster's response, after which the installer retries.
 const LIMIT: Duration = Duration::from_secs(20);
 
-struct Face {
+struct KickstartServer {
     cluster: Cluster,
     directory: Directory,
     base_url: String,
-    /// Those in the kickstarts that were given out here, until their installers begin: one whose answer was lost asks again.
+    /// The tokens issued here, kept until their installers start, so that a retry after a lost
+    /// response succeeds.
     tokens: Mutex<HashMap<NodeId, String>>,
 }
 
-/// Why an installer does not get what it asks for.
+/// An HTTP error response.
 type Refusal = (StatusCode, String);
 
-/// As Ironic's agents and kickstarts send it, among other things.
+/// The relevant fields of the heartbeat that Ironic's agents and kickstarts send.
 #[derive(Deserialize)]
 struct Heartbeat {
     agent_token: String,
@@ -49,22 +50,22 @@ struct Heartbeat {
 }
 
 pub(crate) fn router(cluster: Cluster, directory: Directory, base_url: String) -> Router {
-    let face = Face { cluster, directory, base_url, tokens: Mutex::default() };
+    let face = KickstartServer { cluster, directory, base_url, tokens: Mutex::default() };
     Router::new()
         .route("/v1/kickstart/{node}", get(kickstart))
         .route("/v1/stage2/{node}/{*path}", get(stage2))
-        // Ironic's own template says PUT.
+        // Ironic's own template uses PUT.
         .route("/v1/heartbeat/{node}", post(heartbeat).put(heartbeat))
         .with_state(Arc::new(face))
 }
 
-async fn kickstart(State(face): State<Arc<Face>>, Path(node): Path<String>) -> Response {
+async fn kickstart(State(face): State<Arc<KickstartServer>>, Path(node): Path<String>) -> Response {
     face.kickstart(&node).await.into_response()
 }
 
 /// Presents the second stage as a tree, by redirects to its URL.
 async fn stage2(
-    State(face): State<Arc<Face>>,
+    State(face): State<Arc<KickstartServer>>,
     Path((node, path)): Path<(String, String)>,
 ) -> Result<Redirect, Refusal> {
     let missing = || (StatusCode::NOT_FOUND, "the second stage has no such file".to_owned());
@@ -81,15 +82,15 @@ async fn stage2(
 }
 
 async fn heartbeat(
-    State(face): State<Arc<Face>>,
+    State(face): State<Arc<KickstartServer>>,
     Path(node): Path<String>,
     body: Bytes,
 ) -> Response {
     face.heartbeat(&node, &body).await.map(|()| StatusCode::ACCEPTED).into_response()
 }
 
-impl Face {
-    /// The node's kickstart, for the first who asks since the machine was booted.
+impl KickstartServer {
+    /// The node's kickstart. Only the first client since the machine was booted gets it.
     async fn kickstart(&self, node: &str) -> Result<String, Refusal> {
         let Found { node, secrets, .. } = self.installing(node).await?;
         let token = self.token(&node)?;
@@ -107,7 +108,7 @@ impl Face {
         Ok(text)
     }
 
-    /// Notes what an installer says.
+    /// Records an installer's status.
     async fn heartbeat(&self, node: &str, body: &[u8]) -> Result<(), Refusal> {
         let node = self.installing(node).await?.node;
         let said: Heartbeat = serde_json::from_slice(body)

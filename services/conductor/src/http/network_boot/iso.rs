@@ -1,7 +1,8 @@
-//! The deploy ISO for one machine, with its static network, if it has one, and the token by which its agent is identified.
+//! The deploy ISO for one machine, with its static network configuration, if any, and the token
+//! that identifies its agent.
 //!
-//! `deploy/ramdisk/build` leaves room for it: a file of the ISO that begins with [`MARK`]. What is there is replaced while the ISO
-//! is read, so nothing is written, and any conductor serves any node's.
+//! `deploy/ramdisk/build` reserves a placeholder file that begins with [`MARK`]. Its content is
+//! replaced as the ISO is served, so nothing is written, and any conductor can serve any node.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -40,16 +41,16 @@ pub(super) const SITE: &str = "site";
 /// The same ISO for UEFI HTTP boot, which only a machine that is expected gets.
 const HTTP_BOOT: &str = "http-boot";
 
-/// How the file begins that is replaced.
+/// The start of the placeholder file.
 const MARK: &[u8] = b"# bessemer: the network of this machine";
 
-/// Where files may begin in an ISO, in bytes (ECMA-119, 6.2).
+/// The alignment of files in an ISO (ECMA-119, 6.2).
 const SECTOR_BYTES: usize = 2048;
 
-/// How much is read at once, in bytes.
+/// Size of each read.
 const PIECE_BYTES: u64 = 256 << 10;
 
-/// Where BMCs find the ISO for a node. `secret` goes into its boot token, which a lookup checks.
+/// The URL path of a node's ISO. `secret` goes into its boot token, which a lookup checks.
 pub(crate) fn path(node: NodeId, secret: Option<Uuid>) -> String {
     let secret = secret.map_or_else(String::new, |secret| format!("_{}", secret.simple()));
     format!("/v1/deploy-isos/{node}{secret}.iso")
@@ -66,13 +67,13 @@ fn is_served(node: &Node, secret: Option<Uuid>) -> bool {
     is_in_use && node.machine.boot_token_digest == secret.map(digest)
 }
 
-/// The content of the file that is replaced.
+/// The content that replaces the placeholder.
 #[derive(Debug)]
 struct NodeFile {
     /// The ISO that the node boots.
     path: PathBuf,
     content: Bytes,
-    /// Whether the machine cannot do without it.
+    /// Whether it has a static network configuration, which the machine requires.
     has_network: bool,
 }
 
@@ -83,15 +84,15 @@ struct Client {
     is_firmware: bool,
 }
 
-/// The time and length of an ISO, and where the file is in it that is replaced.
-type Place = (SystemTime, u64, Option<u64>);
+/// An ISO's modification time, its length, and the offset of its placeholder.
+type CachedOffset = (SystemTime, u64, Option<u64>);
 
 /// Serves the deploy ISOs.
 #[derive(Debug)]
 pub(super) struct Isos {
     directory: Directory,
     ramdisk: DeployRamdisk,
-    places: Mutex<HashMap<PathBuf, Place>>,
+    places: Mutex<HashMap<PathBuf, CachedOffset>>,
 }
 
 impl Isos {
@@ -189,7 +190,7 @@ impl Isos {
     }
 }
 
-/// An ISO, and where the file is in it that is replaced.
+/// An open ISO, and the offset of its placeholder.
 #[derive(Debug, Clone)]
 struct Iso {
     file: Arc<File>,
@@ -271,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_room_is_found_by_its_first_words() {
+    fn finds_placeholder_by_marker() {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(&vec![0; 3 * PIECE_BYTES as usize]).unwrap();
         let size_bytes = 3 * PIECE_BYTES;

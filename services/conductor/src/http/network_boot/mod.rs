@@ -1,9 +1,8 @@
-//! What machines boot over the network: a script for iPXE by the node's state, and the files of the deploy ramdisk; and through their
-//! BMCs, the deploy ISO with their own network in it.
+//! Serves iPXE scripts, the files of the deploy ramdisk, and per-node deploy ISOs.
 //!
-//! Made from the node's state for each request, so any conductor answers for any node, and nothing is written when a
-//! node's state changes. Firmware cannot authenticate, so anybody who knows a MAC address gets its
-//! machine's script and the files that it names.
+//! Each response is derived from the node's state, so any conductor can serve any node, and a state
+//! change writes no files. Firmware cannot authenticate, so anybody who knows a MAC address gets
+//! its machine's script and the files that it names.
 
 pub(crate) mod dhcp;
 mod http_client;
@@ -35,15 +34,15 @@ use crate::http::boot_part::Part;
 use crate::http::kickstart;
 use script::Script;
 
-/// Where the scripts are.
+/// The URL path of the boot script.
 const SCRIPT: &str = "/v1/boot.ipxe";
 
-/// Where the files of the deploy ramdisk are.
+/// The URL path of the deploy ramdisk's files.
 const FILES: &str = "/v1/ramdisk";
 
-struct Face {
+struct BootServer {
     directory: Directory,
-    /// Where installers reach this conductor.
+    /// The URL at which installers reach this conductor.
     url: String,
     ramdisk: Option<DeployRamdisk>,
 }
@@ -54,7 +53,7 @@ pub(crate) fn router(directory: Directory, url: String, ramdisk: Option<DeployRa
         let isos = Router::new().route("/v1/deploy-isos/{name}", get(iso::serve)).with_state(isos);
         (isos, ServeDir::new(&it.directory))
     });
-    let scripts = Router::new().route(SCRIPT, get(serve)).with_state(Arc::new(Face {
+    let scripts = Router::new().route(SCRIPT, get(serve)).with_state(Arc::new(BootServer {
         directory,
         url,
         ramdisk,
@@ -66,7 +65,7 @@ pub(crate) fn router(directory: Directory, url: String, ramdisk: Option<DeployRa
 }
 
 async fn serve(
-    State(face): State<Arc<Face>>,
+    State(face): State<Arc<BootServer>>,
     Query(pairs): Query<Vec<(String, String)>>,
 ) -> impl IntoResponse {
     let addresses = pairs.iter().filter(|(key, _)| key == "mac").map(|(_, value)| value.clone());
@@ -81,9 +80,9 @@ async fn serve(
     (content_type, served.map(Extension), script.to_string())
 }
 
-impl Face {
-    /// What the machine with the addresses is to boot. Those that are not addresses are interfaces that it does not have.
-    /// The node is returned if it waits for an agent or installer.
+impl BootServer {
+    /// The script for the machine with these MAC addresses. Invalid ones stand for absent
+    /// interfaces. Also returns the node if it waits for an agent or installer.
     async fn script(
         &self,
         addresses: Vec<String>,
@@ -130,7 +129,8 @@ impl Face {
     }
 }
 
-/// The time for a machine whose clock is wrong, in seconds since 1970. It is rounded, so that conductors usually agree.
+/// The time for a machine whose clock is wrong, in seconds since 1970. It is rounded, so that
+/// conductors usually agree.
 fn unix_minute() -> u64 {
     std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 60 * 60
 }
@@ -143,7 +143,7 @@ fn with_time(mut boot: KernelAndRamdisk) -> Result<KernelAndRamdisk, String> {
     Ok(boot)
 }
 
-/// An installer, which is not done yet.
+/// The script for a node whose installation has not finished.
 fn installer_script(node: &Node, url: &str) -> Script {
     let of = node.label();
     let installation = node.deployment.as_ref().and_then(|it| it.spec.installation.as_ref());
@@ -154,8 +154,8 @@ fn installer_script(node: &Node, url: &str) -> Script {
     }
 }
 
-/// What the node is to boot; `own` is the deploy ramdisk of this conductor, if it has one.
-/// `defaults` precede the node's kernel parameters: the agent takes the last of a repeated one.
+/// The node's boot script. `own` is this conductor's deploy ramdisk, if it has one. `defaults`
+/// precede the node's kernel parameters, because the agent takes the last of a repeated one.
 fn script_of(
     node: &Node,
     secrets: &UrlSecrets,
@@ -214,10 +214,10 @@ fn with_served_files(node: &Node, secrets: &UrlSecrets, url: &str) -> JsonMap {
     info
 }
 
-/// What a machine boots to run the agent: what its `driver_info` names by Ironic's keys, else this conductor's `own`.
+/// The agent's kernel and ramdisk: those under Ironic's keys in `driver_info`, or else `own`.
 ///
 /// # Errors
-/// What is missing, or what a boot script must not hold.
+/// If one is missing, or a value is unsafe in a boot script.
 fn deploy_ramdisk(
     driver_info: &JsonMap,
     own: Option<KernelAndRamdisk>,
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nodes_own_ramdisk_comes_before_the_conductors() {
+    fn prefers_ramdisk_of_node() {
         let boot = of(&json!({"kernel_append_params": "console=ttyS1"})).unwrap();
         assert_eq!(boot.kernel, "ramdisk/vmlinuz");
         assert_eq!(boot.arguments.as_str(), "quiet console=ttyS1");
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_script_must_not_hold_is_refused_by_its_key() {
+    fn rejects_unsafe_script_values_by_key() {
         let wrong = [
             (json!({"kernel_append_params": "a ; shell"}), "kernel_append_params"),
             (json!({"deploy_kernel": "http://a/k"}), "deploy_ramdisk"),

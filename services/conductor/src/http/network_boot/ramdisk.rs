@@ -12,13 +12,13 @@ use bessemer_runtime::tls::Transport;
 
 use super::{FILES, iso};
 
-/// The deploy ramdisk as `deploy/ramdisk/build` makes it. It may be built anew at any time.
+/// The output of `deploy/ramdisk/build`, which may be rebuilt at any time.
 #[derive(Debug, Clone)]
 pub(crate) struct DeployRamdisk {
     pub(super) directory: PathBuf,
     /// The subdirectory for each architecture that has a ramdisk: empty, or ending in a slash.
     architectures: Vec<(Architecture, String)>,
-    /// Network boot does without.
+    /// Network boot needs no ISO.
     has_iso: bool,
     /// Whether the directory has a second ramdisk, with the bootc tool set.
     has_bootc: bool,
@@ -28,10 +28,10 @@ pub(crate) struct DeployRamdisk {
 }
 
 impl DeployRamdisk {
-    /// That in the directory.
+    /// Opens the ramdisk in `directory`.
     ///
     /// # Errors
-    /// The path of a file that is missing, or whose words cannot be in a boot script.
+    /// Names a file that is missing, or whose content is unsafe in a boot script.
     pub(crate) async fn open(
         directory: PathBuf,
         api_urls: Vec<String>,
@@ -54,7 +54,8 @@ impl DeployRamdisk {
         Ok(ramdisk)
     }
 
-    /// Whether it is known to lack the bootc tool set. A ramdisk from another builder, which writes no `inputs`, may have one.
+    /// Whether it is known to lack the bootc tool set. A ramdisk from another builder, which writes
+    /// no `inputs`, may have one.
     pub(crate) fn lacks_bootc(&self) -> bool {
         !self.has_bootc && self.directory.join("inputs").exists()
     }
@@ -77,8 +78,8 @@ impl DeployRamdisk {
         Some(self.directory.join(self.prefix_of(architecture)?))
     }
 
-    /// The subdirectory with the ramdisk for the node's present work: empty, or ending in a slash. `reported` is the architecture
-    /// that the machine's firmware states.
+    /// The subdirectory with the ramdisk for the node's present work: empty, or ending in a slash.
+    /// `reported` is the architecture that the machine's firmware states.
     pub(super) fn prefix_for(
         &self,
         node: &Node,
@@ -104,7 +105,7 @@ impl DeployRamdisk {
         Ok(format!("{prefix}{}", if exists { tool_set } else { "" }))
     }
 
-    /// Where the deploy ISO is found by those who reach this conductor at `url`; none when the directory had none at the start.
+    /// The deploy ISO's URL below `url`. `None` if the directory had no ISO at start-up.
     pub(crate) fn iso_url(&self, url: &str) -> Option<String> {
         let path = if self.site_settings("").is_empty() {
             format!("{FILES}/{}", iso::NAME)
@@ -114,7 +115,8 @@ impl DeployRamdisk {
         self.has_iso.then(|| format!("{url}{path}"))
     }
 
-    /// The settings that a generic ramdisk needs to reach this site. One with built-in URLs, or from another builder, gets none.
+    /// The settings that a generic ramdisk needs to reach this site. One with built-in URLs, or
+    /// from another builder, gets none.
     pub(super) fn site_settings(&self, prefix: &str) -> Vec<(&'static str, String)> {
         let is_generic = self.directory.join("inputs").exists()
             && std::fs::read_to_string(self.directory.join(prefix).join("cmdline"))
@@ -126,7 +128,8 @@ impl DeployRamdisk {
         std::iter::once(("api_urls", self.api_urls.borrow().join(","))).chain(authority).collect()
     }
 
-    /// What machines boot, as a script names it: relative to its own URL, so that it comes from whoever gave the script.
+    /// The kernel and ramdisk as URLs relative to the script, so that the same conductor serves
+    /// them.
     pub(super) async fn files(&self, prefix: &str) -> Result<KernelAndRamdisk, String> {
         let path = self.directory.join(prefix).join("cmdline");
         let words =
@@ -146,7 +149,8 @@ impl DeployRamdisk {
     }
 }
 
-/// The subdirectory with the ramdisk for an architecture. One from another builder does not state its own, and serves all.
+/// The subdirectory with the ramdisk for an architecture. One from another builder does not state
+/// its own, and serves all.
 fn subdirectory(directory: &Path, architecture: Architecture) -> Option<String> {
     let own = format!("{}/", architecture.as_str());
     if directory.join(&own).join(RAMDISK).is_file() {

@@ -1,47 +1,33 @@
-//! Scripts for iPXE (<https://ipxe.org/scripting>). A line is split at white space, without quotes; what is put into one here
-//! was checked to be single words that mean nothing to a script.
+//! Scripts for iPXE (<https://ipxe.org/scripting>). iPXE splits lines at white space and has no
+//! quoting, so inserted values must be validated words without special characters.
 
 use std::fmt;
 
 use bessemer_domain::model::node::KernelAndRamdisk;
 
-/// Interfaces that a machine names itself by: those that iPXE has opened, and some to spare.
+/// The number of interfaces whose addresses a machine sends: those that iPXE has opened, with a
+/// margin.
 const INTERFACES: usize = 8;
 
-/// How long iPXE waits before it asks again. Short beside the start of a server, long beside an answer.
+/// Retry interval: short compared to a server's boot, and long compared to a request.
 const ASK_AGAIN_SECONDS: u64 = 5;
 
-/// What a machine is told.
+/// The instructions for a machine. `of` is the node's display name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Script {
-    /// To ask again with its addresses.
+    /// Repeat the request with the machine's MAC addresses.
     Introduce,
-    /// To boot a kernel.
-    Boot {
-        /// The node.
-        of: String,
-        /// What.
-        boot: KernelAndRamdisk,
-    },
-    /// To boot an ISO, which iPXE reads over HTTP as a CD.
-    Iso {
-        /// The node.
-        of: String,
-        /// The ISO.
-        url: String,
-    },
-    /// To go on to its disk.
+    /// Boot a kernel.
+    Boot { of: String, boot: KernelAndRamdisk },
+    /// Boot an ISO, which iPXE reads over HTTP as a CD.
+    Iso { of: String, url: String },
+    /// Boot from the local disk.
     Disk {
-        /// The node, if it is one.
+        /// `None` for an unknown machine.
         of: Option<String>,
     },
-    /// To say why it cannot boot yet, and to ask again.
-    Wait {
-        /// The node.
-        of: String,
-        /// Why.
-        reason: String,
-    },
+    /// Print the reason that the machine cannot boot yet, and retry.
+    Wait { of: String, reason: String },
 }
 
 impl fmt::Display for Script {
@@ -50,7 +36,8 @@ impl fmt::Display for Script {
         match self {
             Self::Introduce => introduce(f),
             Self::Boot { of, boot } => {
-                // Linux finds its ramdisk by that name when EFI starts it; elsewhere it is given to it.
+                // Under EFI, Linux finds its ramdisk by this name. Otherwise the loader passes it
+                // directly.
                 writeln!(f, "echo Bessemer: node {} boots over the network", words(of))?;
                 let KernelAndRamdisk { kernel, ramdisk, arguments } = boot;
                 writeln!(
@@ -72,7 +59,8 @@ impl fmt::Display for Script {
                     |of| format!("node {}", words(of)),
                 );
                 writeln!(f, "echo Bessemer: {who} boots from its disk")?;
-                // EFI firmware goes on to its next boot option when this one fails (UEFI 2.10, 3.1.1); BIOS would stop.
+                // EFI firmware goes on to its next boot option when this one fails (UEFI 2.10,
+                // 3.1.1); BIOS would stop.
                 writeln!(f, "iseq ${{platform}} efi && exit 1 ||")?;
                 writeln!(f, "sanboot --no-describe --drive 0x80 || exit 1")
             }
@@ -84,8 +72,8 @@ impl fmt::Display for Script {
     }
 }
 
-/// With all addresses: it is not said which of a machine's interfaces boots. With hyphens: iPXE would take what is before a
-/// colon for the scheme of an URL.
+/// Sends all addresses, because the boot interface is unknown. They use hyphens, because iPXE would
+/// parse the text before a colon as a URL scheme.
 fn introduce(f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let addresses: Vec<_> =
         (0..INTERFACES).map(|it| format!("mac=${{net{it}/mac:hexhyp}}")).collect();
@@ -107,7 +95,7 @@ fn again(f: &mut fmt::Formatter<'_>) -> fmt::Result {
     writeln!(f, "chain --replace boot.ipxe || goto again")
 }
 
-/// Words to be shown, without what a script would take for more.
+/// Sanitizes text for `echo` by replacing the characters that are special in a script.
 fn words(text: &str) -> String {
     let plain = |it: char| if it.is_ascii_graphic() && !"${};#|&".contains(it) { it } else { ' ' };
     text.chars().map(plain).collect()
@@ -127,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kernel_is_booted_with_its_arguments() {
+    fn boots_kernel_with_arguments() {
         let lines = boot().to_string();
         assert!(lines.starts_with("#!ipxe\n"), "{lines}");
         assert!(
@@ -141,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_asks_again_until_it_can_boot() {
+    fn retries_until_machine_can_boot() {
         let wait = Script::Wait { of: "n".to_owned(), reason: "no ramdisk".to_owned() };
         for script in [Script::Introduce, boot(), wait] {
             let lines = script.to_string();
@@ -151,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn words_for_people_are_no_commands() {
+    fn sanitizes_echoed_text() {
         let reason = "a\nshell; b || c && d ${net0/ip} #e".to_owned();
         let lines = Script::Wait { of: "n".to_owned(), reason }.to_string();
         assert_eq!(lines.lines().filter(|line| line.contains("shell")).count(), 1);

@@ -1,5 +1,5 @@
-//! Finding out whether deployed machines are well, for the rollouts that want to know. Which ones and until when is
-//! [`bessemer_domain::queries::rollout`]'s; here are the pace and the questions.
+//! Runs the health checks of rollouts. [`bessemer_domain::queries::rollout`] decides which are due
+//! and their deadlines; this module does the scheduling and the I/O.
 
 mod page;
 mod program;
@@ -19,17 +19,17 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::cluster::{Cluster, Identity};
 use crate::config::HealthChecksConfig;
-use page::Pages;
+use page::HttpChecker;
 use program::Programs;
 
-/// Pause between two looks at which machines are due, and so between two questions to one of them.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The interval between scans for due checks, and so between two checks of a machine.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Sees, for ever, to whichever of this conductor's machines is not known to be well yet. None waits for the others' answers.
+/// Checks this conductor's machines concurrently until each is healthy. Never returns.
 pub(crate) async fn run(cluster: Cluster, config: Option<HealthChecksConfig>, proxy: Proxy) {
-    let pages = Pages::new(&proxy);
+    let pages = HttpChecker::new(&proxy);
     let programs = Programs::new(config);
-    let mut looks = interval(LOOK_EVERY);
+    let mut looks = interval(POLL_INTERVAL);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut questions, mut asked) = (FuturesUnordered::new(), HashSet::new());
     loop {
@@ -38,7 +38,7 @@ pub(crate) async fn run(cluster: Cluster, config: Option<HealthChecksConfig>, pr
                 let state = cluster.replica.state();
                 for check in due_checks(&state, &cluster.own.id) {
                     if asked.insert((check.rollout, check.node)) {
-                        questions.push(see_to(&cluster, &pages, &programs, check));
+                        questions.push(run_check(&cluster, &pages, &programs, check));
                     }
                 }
             }
@@ -49,10 +49,11 @@ pub(crate) async fn run(cluster: Cluster, config: Option<HealthChecksConfig>, pr
     }
 }
 
-/// Finds out once, and reports when the machine is well or its time is over. Returns which one it was.
-async fn see_to(
+/// Runs one check, and reports the result if it succeeds or its deadline has passed. Returns the
+/// check's key.
+async fn run_check(
     cluster: &Cluster,
-    pages: &Pages,
+    pages: &HttpChecker,
     programs: &Programs,
     check: DueCheck,
 ) -> (RolloutId, NodeId) {
@@ -67,11 +68,11 @@ async fn see_to(
     }
     let failure = found
         .err()
-        .map(|trouble| format!("is `active` and did not become healthy in time: {trouble}"));
+        .map(|last_error| format!("is `active` and did not become healthy in time: {last_error}"));
     let Identity { id, incarnation } = &*cluster.own;
     let (conductor, incarnation) = (id.clone(), *incarnation);
     let body = CommandBody::ReportHealth { rollout, node, conductor, incarnation, failure };
-    // The next look finds whoever is still due.
+    // The next scan retries any check that is still due.
     if let Err(rejection) = cluster.propose(body).await {
         tracing::info!(node.id = %node, %rejection, "the health check's result is stale");
     }

@@ -1,4 +1,4 @@
-//! Pages of deployed systems that answer when these are well.
+//! HTTP health checks of deployed systems.
 
 use std::time::Duration;
 
@@ -8,32 +8,32 @@ use reqwest::Client;
 use reqwest::redirect::Policy;
 use tokio::sync::Semaphore;
 
-/// How long a machine has for one answer.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+/// Request timeout.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Machines that are asked at once; the others wait in line.
+/// Maximum number of concurrent requests.
 const AT_ONCE: usize = 64;
 
-/// What it takes to ask for them.
-pub(super) struct Pages {
-    /// Or why there is none.
+pub(super) struct HttpChecker {
+    /// The client, or the error from building it.
     client: Result<Client, String>,
     places: Semaphore,
 }
 
-impl Pages {
+impl HttpChecker {
     pub(super) fn new(proxy: &Proxy) -> Self {
-        // Who is sent to another page has not been told that the machine is well. A connection is opened for each question: that
-        // it can be is a part of the answer.
-        let client = bessemer_runtime::http_client().timeout(ANSWER_LIMIT).redirect(Policy::none());
+        // A redirect does not count as healthy. Connections are not reused, because connecting is
+        // part of the check.
+        let client =
+            bessemer_runtime::http_client().timeout(REQUEST_TIMEOUT).redirect(Policy::none());
         let client = proxy.apply(client).pool_max_idle_per_host(0).build();
         Self { client: client.map_err(|error| chain(&error)), places: Semaphore::new(AT_ONCE) }
     }
 
-    /// Asks once.
+    /// Sends one request.
     ///
     /// # Errors
-    /// For a person: what it says in the place of being well.
+    /// A message with the unsuccessful status or the transport error.
     pub(super) async fn ask(&self, url: &str) -> Result<(), String> {
         let _place = self.places.acquire().await;
         let client =

@@ -1,5 +1,5 @@
-//! Programs of the operator's that find out whether a machine is well. Whoever begins a rollout names one; that it is the plain
-//! name of a file is the core's rule, and that only those of one directory are run is this conductor's.
+//! Health checks that run an operator's program, which the rollout names. The core ensures that the
+//! name is a plain file name, and the conductor runs programs from only one directory.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,19 +15,18 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::Cluster;
 use crate::config::HealthChecksConfig;
 
-/// Longest run. A program that takes longer is killed, and run again.
+/// A program that exceeds this timeout is killed and retried.
 const RUN_LIMIT: Duration = Duration::from_secs(60);
 
-/// Pause before it is run again for the same machine: it costs more than a question to a page.
+/// Delay before a retry for the same machine, because a process costs more than an HTTP request.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// Programs that run at once; the others wait in line.
+/// Maximum number of concurrent programs.
 const AT_ONCE: usize = 16;
 
-/// Longest last line of its output that is repeated in an error.
+/// Maximum length of the output line that an error quotes.
 const SHOWN_CHARACTERS_MAX: usize = 400;
 
-/// What it takes to run them.
 pub(super) struct Programs {
     dir: Option<PathBuf>,
     places: Semaphore,
@@ -39,10 +38,10 @@ impl Programs {
         Self { dir, places: Semaphore::new(AT_ONCE) }
     }
 
-    /// Runs one for a machine. That it did not succeed is told after a pause.
+    /// Runs a program for a machine. A failure is returned after [`PAUSE`].
     ///
     /// # Errors
-    /// For a person: how it ended in the place of succeeding.
+    /// A message that describes how the program failed.
     pub(super) async fn run(
         &self,
         cluster: &Cluster,
@@ -70,7 +69,7 @@ impl Programs {
     }
 }
 
-/// The program, with what is known of the machine in its environment; none for a machine that is no more.
+/// The command, with the machine's details in its environment. `None` if the node was deleted.
 fn command(program: &Path, state: &State, rollout: RolloutId, node: NodeId) -> Option<Command> {
     let node = state.node(node)?;
     let ports = state.ports().of(node.id).map(|port| port.spec.address.to_string());
@@ -102,7 +101,7 @@ async fn once(name: &str, command: Command) -> Result<(), String> {
     let ended = process.finish(Vec::new(), RUN_LIMIT, &CancellationToken::new(), hear).await;
     let (how, last_line) = match &ended {
         Ok((status, _)) if status.success() => return Ok(()),
-        // What is wrong is said on standard error, if a program makes a difference.
+        // Prefer standard error, if the program has written to it.
         Ok((status, last_words)) => {
             (format!("ended with {status}"), last_words.last().unwrap_or(&last_line))
         }

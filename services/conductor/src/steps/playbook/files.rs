@@ -8,18 +8,18 @@ use bessemer_domain::Reason;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::steps::job::{Failure, Trouble};
+use crate::steps::job::{AttemptError, Failure};
 
 pub(super) const KEY: &str = "key";
 
 pub(super) struct Files(tempfile::TempDir);
 
-fn not_written(error: &io::Error) -> Trouble {
-    Trouble::Passing(format!("cannot write the run's files: {error}"))
+fn not_written(error: &io::Error) -> AttemptError {
+    AttemptError::Transient(format!("cannot write the run's files: {error}"))
 }
 
 impl Files {
-    pub(super) fn new() -> Result<Self, Trouble> {
+    pub(super) fn new() -> Result<Self, AttemptError> {
         let directory = tempfile::Builder::new()
             .prefix("bessemer-playbook-")
             .permissions(std::fs::Permissions::from_mode(0o700))
@@ -31,7 +31,7 @@ impl Files {
         self.0.path().join(name)
     }
 
-    pub(super) fn write(&self, name: &str, content: &str) -> Result<PathBuf, Trouble> {
+    pub(super) fn write(&self, name: &str, content: &str) -> Result<PathBuf, AttemptError> {
         let file =
             std::fs::File::options().write(true).create_new(true).mode(0o600).open(self.path(name));
         file.and_then(|mut it| it.write_all(content.as_bytes())).map_err(|it| not_written(&it))?;
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_marked_wherever_it_is_and_nobody_else_can_mark_anything() {
+    fn marks_nested_text_and_rejects_foreign_marks() {
         let told =
             json!({"a": ["{{ 1 }}", 2, null], "b": {"c": true, "d": "lookup(x)", "e": "/a?b=1"}});
         let marked = json!({

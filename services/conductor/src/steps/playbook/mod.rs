@@ -119,7 +119,7 @@ pub(super) async fn shut_down(context: &Context, job: &Job) -> Result<(), Failur
     };
     let bmc = bmc(context, job)?;
     let deadline = Instant::now() + POWER_OFF_TIMEOUT;
-    while job.persist(|| bmc.is_on()).await? {
+    while job.retry(|| bmc.is_on()).await? {
         if Instant::now() >= deadline {
             cause.insert_str(0, "powered off by the BMC: ");
             return read_back::note(context, job, cause).await;

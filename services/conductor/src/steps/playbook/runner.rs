@@ -20,7 +20,7 @@ use super::files::{Files, KEY, inert};
 use super::output::Output;
 use super::variables;
 use crate::steps::context::{Context, deployment_of};
-use crate::steps::job::{Failure, Job, Trouble};
+use crate::steps::job::{AttemptError, Failure, Job};
 use crate::steps::{agent_task, boot_agent};
 
 /// The time in which a ramdisk must start its SSH server.
@@ -90,7 +90,7 @@ impl<'a> Run<'a> {
 
     /// Runs the playbook, and retries while the machine is unreachable.
     pub(super) async fn complete(&self, context: &Context, job: &Job) -> Result<Output, Failure> {
-        let output = job.persist(|| Box::pin(self.attempt(context, job))).await?;
+        let output = job.retry(|| Box::pin(self.attempt(context, job))).await?;
         if output.tasks() == 0 {
             return Err(Failure::new(
                 Reason::PlaybookHadNoEffect,
@@ -100,7 +100,11 @@ impl<'a> Run<'a> {
         Ok(output)
     }
 
-    pub(super) async fn attempt(&self, context: &Context, job: &Job) -> Result<Output, Trouble> {
+    pub(super) async fn attempt(
+        &self,
+        context: &Context,
+        job: &Job,
+    ) -> Result<Output, AttemptError> {
         let session =
             boot_agent::connected(context, job, context.settings.limits.silence()).await?;
         let unknown = || {
@@ -127,7 +131,7 @@ impl<'a> Run<'a> {
         files: &Files,
         address: &str,
         report: Option<&PlaybookAccessReport>,
-    ) -> Result<Command, Trouble> {
+    ) -> Result<Command, AttemptError> {
         let Directory { config, path, .. } = self.directory;
         let host_key = report.map_or("", |it| &it.host_key);
         let mut inventory = inert(self.inventory(files, address, host_key)?)?;
@@ -173,7 +177,12 @@ impl<'a> Run<'a> {
     }
 
     /// The host key ties the address to the agent's machine. Other ramdisks report none.
-    fn inventory(&self, files: &Files, address: &str, host_key: &str) -> Result<Value, Trouble> {
+    fn inventory(
+        &self,
+        files: &Files,
+        address: &str,
+        host_key: &str,
+    ) -> Result<Value, AttemptError> {
         let directory = self.directory;
         let mut host = json!({"ansible_host": address, "ansible_port": directory.config.port, "ansible_user": directory.user()});
         let (key, options) = if host_key.is_empty() {
@@ -205,7 +214,7 @@ impl<'a> Run<'a> {
         files: &Files,
         address: &str,
         report: Option<&PlaybookAccessReport>,
-    ) -> Result<Value, Trouble> {
+    ) -> Result<Value, AttemptError> {
         let mut ironic = variables::of_node(self.directory, address);
         ironic.extend(self.variables.clone());
         // Without `partition_info`, Ironic's script overwrites a config drive on any disk, even a
@@ -241,7 +250,7 @@ impl<'a> Run<'a> {
         context: &Context,
         job: &Job,
         command: Command,
-    ) -> Result<Output, Trouble> {
+    ) -> Result<Output, AttemptError> {
         let program = self.directory.config.ansible_playbook.display();
         let mut output = Output::for_host(job.node.to_string());
         let mut on_line = |line: &[u8]| {
@@ -263,8 +272,10 @@ impl<'a> Run<'a> {
             Failure::new(Reason::AnsibleNotFound, format!("cannot run {program}: {error}"))
         })?;
         let (status, errors) = ended.map_err(|cut| match cut {
-            Cut::Io(error) => Trouble::Passing(format!("cannot wait for {program}: {error}")),
-            Cut::Stopped | Cut::TimedOut => Trouble::Passing(format!("{program} timed out")),
+            Cut::Io(error) => {
+                AttemptError::Transient(format!("cannot wait for {program}: {error}"))
+            }
+            Cut::Stopped | Cut::TimedOut => AttemptError::Transient(format!("{program} timed out")),
         })?;
         // After a failed task, the standard error has only warnings.
         let cause = if output.error.is_empty() { errors.as_reason() } else { output.error.clone() };
@@ -272,12 +283,12 @@ impl<'a> Run<'a> {
         match status.code() {
             Some(0) => return Ok(output),
             // It is killed when this conductor stalls, and may have lost the node.
-            None => return Err(Trouble::Passing(message)),
+            None => return Err(AttemptError::Transient(message)),
             Some(127) => return Err(Failure::new(Reason::AnsibleNotFound, message).into()),
             // The exit status is the same as for a syntax error.
             Some(_) if output.is_unreachable => {
                 if self.unreachable_since.get_or_init(Instant::now).elapsed() < LOGIN_TIMEOUT {
-                    return Err(Trouble::Passing(message));
+                    return Err(AttemptError::Transient(message));
                 }
                 message += "; `deploy/ramdisk/build --ansible` builds a ramdisk with an SSH login";
             }

@@ -88,9 +88,8 @@ async fn image(
     let mut image = if spec.image_download_source == ImageDownloadSource::Local {
         let mut request = prepare_request(context, node, given)?;
         request.digest_optional = false;
-        let found = job
-            .persist(async || context.images.prepare(job.trace, &request, &|_| {}).await)
-            .await?;
+        let found =
+            job.retry(async || context.images.prepare(job.trace, &request, &|_| {}).await).await?;
         let url =
             context.images.urls_for(deployment.id, &found).first().map(|url| format!("{url}/raw"));
         let resolved = found.resolved.unwrap_or_default();

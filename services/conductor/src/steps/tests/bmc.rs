@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bessemer_domain::model::ids::Incarnation;
 use bessemer_hardware::{
-    Bmc, BootDevice, BootMode, BootStatus, Entitled, Firmware, FirmwareChange, HardwareError,
+    Bmc, BootDevice, BootMode, BootStatus, FenceCheck, Firmware, FirmwareChange, HardwareError,
     Indicator, Inventory, SerialConsole, StagedTask, Summary, SystemInfo, Update, Upkeep, Volume,
     WantedVolume,
 };
@@ -37,7 +37,7 @@ impl Link {
     fn write<'a, T: Send + 'a>(
         &'a self,
         name: &'static str,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
         write: impl FnOnce(&Machine) -> T + Send + 'a,
     ) -> Reply<'a, T> {
         Box::pin(self.world.call(name, async move {
@@ -47,7 +47,12 @@ impl Link {
         }))
     }
 
-    fn set_boot<'a>(&'a self, source: String, lasting: bool, entitled: Entitled<'a>) -> Reply<'a> {
+    fn set_boot<'a>(
+        &'a self,
+        source: String,
+        lasting: bool,
+        entitled: FenceCheck<'a>,
+    ) -> Reply<'a> {
         self.write("set boot source", entitled, move |machine| {
             let state = &mut machine.lock().state;
             state.boot_once = (!lasting).then(|| source.clone());
@@ -114,22 +119,22 @@ impl Bmc for Link {
         }))
     }
 
-    fn power_on<'a>(&'a self, entitled: Entitled<'a>) -> Reply<'a> {
+    fn power_on<'a>(&'a self, entitled: FenceCheck<'a>) -> Reply<'a> {
         self.write("power_on", entitled, Machine::power_on)
     }
 
-    fn power_off<'a>(&'a self, entitled: Entitled<'a>) -> Reply<'a> {
+    fn power_off<'a>(&'a self, entitled: FenceCheck<'a>) -> Reply<'a> {
         self.write("power_off", entitled, Machine::power_off)
     }
 
-    fn reset<'a>(&'a self, _: bool, entitled: Entitled<'a>) -> Reply<'a> {
+    fn reset<'a>(&'a self, _: bool, entitled: FenceCheck<'a>) -> Reply<'a> {
         self.write("reset", entitled, |machine| {
             machine.power_off();
             machine.power_on();
         })
     }
 
-    fn set_boot_device<'a>(&'a self, device: BootDevice, entitled: Entitled<'a>) -> Reply<'a> {
+    fn set_boot_device<'a>(&'a self, device: BootDevice, entitled: FenceCheck<'a>) -> Reply<'a> {
         let lasting =
             matches!(device, BootDevice::Disk | BootDevice::Network { lasting: true, .. });
         self.set_boot(format!("{device:?}"), lasting, entitled)
@@ -140,12 +145,12 @@ impl Bmc for Link {
         iso: &'a str,
         _: Option<&'a str>,
         lasting: bool,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> Reply<'a> {
         self.set_boot(iso.to_owned(), lasting, entitled)
     }
 
-    fn set_boot_mode<'a>(&'a self, mode: BootMode, entitled: Entitled<'a>) -> Reply<'a> {
+    fn set_boot_mode<'a>(&'a self, mode: BootMode, entitled: FenceCheck<'a>) -> Reply<'a> {
         self.write("set_boot_mode", entitled, move |machine| {
             machine.lock().state.is_uefi = mode == BootMode::Uefi;
         })
@@ -154,7 +159,7 @@ impl Bmc for Link {
     fn change_firmware<'a>(
         &'a self,
         change: FirmwareChange<'a>,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> Reply<'a> {
         let change = match change {
             FirmwareChange::Bios(settings) => Change::Bios(settings["Turbo"].clone()),
@@ -169,7 +174,7 @@ impl Bmc for Link {
         &'a self,
         component: &'a str,
         _: &'a str,
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> Reply<'a, Update> {
         let change = Change::Component(component.to_owned());
         self.write("update_firmware", entitled, |machine| {
@@ -180,7 +185,7 @@ impl Bmc for Link {
     fn create_volumes<'a>(
         &'a self,
         _: &'a [WantedVolume],
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> Reply<'a, Vec<StagedTask>> {
         self.write("create_volumes", entitled, |machine| {
             let exists = !machine.lock().state.volumes.is_empty();
@@ -195,7 +200,7 @@ impl Bmc for Link {
     fn delete_volumes<'a>(
         &'a self,
         _: &'a [String],
-        entitled: Entitled<'a>,
+        entitled: FenceCheck<'a>,
     ) -> Reply<'a, Vec<StagedTask>> {
         self.write("delete_volumes", entitled, |machine| {
             let exists = !machine.lock().state.volumes.is_empty();
@@ -207,23 +212,23 @@ impl Bmc for Link {
         })
     }
 
-    fn maintain<'a>(&'a self, upkeep: Upkeep, entitled: Entitled<'a>) -> Reply<'a> {
+    fn maintain<'a>(&'a self, upkeep: Upkeep, entitled: FenceCheck<'a>) -> Reply<'a> {
         self.write("maintain", entitled, move |machine| machine.lock().state.upkeep = Some(upkeep))
     }
 
-    fn set_virtual_media<'a>(&'a self, _: Option<&'a str>, _: Entitled<'a>) -> Reply<'a> {
+    fn set_virtual_media<'a>(&'a self, _: Option<&'a str>, _: FenceCheck<'a>) -> Reply<'a> {
         panic!("no step attaches media without booting them")
     }
 
-    fn set_indicator<'a>(&'a self, _: Indicator, _: Entitled<'a>) -> Reply<'a> {
+    fn set_indicator<'a>(&'a self, _: Indicator, _: FenceCheck<'a>) -> Reply<'a> {
         panic!("no step sets the indicator")
     }
 
-    fn shut_down<'a>(&'a self, _: Entitled<'a>) -> Reply<'a> {
+    fn shut_down<'a>(&'a self, _: FenceCheck<'a>) -> Reply<'a> {
         panic!("no step requests a shutdown")
     }
 
-    fn inject_nmi<'a>(&'a self, _: Entitled<'a>) -> Reply<'a> {
+    fn inject_nmi<'a>(&'a self, _: FenceCheck<'a>) -> Reply<'a> {
         panic!("no step sends an NMI")
     }
 
