@@ -66,13 +66,13 @@ impl Metrics {
 
     pub(crate) fn register(&self, registry: &mut Registry) {
         registry.register("steps", "Steps that ended", self.steps.clone());
+        registry.register("step_seconds", "Duration of steps", self.step_seconds.clone());
+        registry.register("work_running", "Running tasks", self.running.clone());
         registry.register(
-            "step_seconds",
-            "From a step's beginning to its end",
-            self.step_seconds.clone(),
+            "work_waiting",
+            "Nodes queued by a concurrency limit",
+            self.waiting.clone(),
         );
-        registry.register("work_running", "Pieces of work in progress", self.running.clone());
-        registry.register("work_waiting", "Nodes that wait for their turn", self.waiting.clone());
         registry.register(
             "unpublished_subjects",
             "Subjects with events that are not published",
@@ -80,13 +80,13 @@ impl Metrics {
         );
         registry.register(
             "publication_lag_seconds",
-            "How long there have been such",
+            "Time since the publication backlog was last empty",
             self.publication_lag.clone(),
         );
-        registry.register("power_looks", "Looks at the power of nodes", self.power_looks.clone());
+        registry.register("power_looks", "Power state polls", self.power_looks.clone());
         registry.register(
             "power_sync_lag_seconds",
-            "By how much the last round of looks missed its interval",
+            "Time by which the last round of power polls overran its interval",
             self.power_sync_lag.clone(),
         );
     }

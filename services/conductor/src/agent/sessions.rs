@@ -238,7 +238,11 @@ impl Sessions {
         let first = timeout(SILENCE_MAX, messages.try_next()).await;
         let Ok(Ok(Some(AgentMessage { message: Some(FromAgent::Hello(hello)), .. }))) = first
         else {
-            let missing = Invalid::new("message.hello", "", "must come first, and soon");
+            let missing = Invalid::new(
+                "message.hello",
+                "",
+                "must be the first message, and arrive before the timeout",
+            );
             return Err(Failure::Invalid(missing).into());
         };
         let token_digest = hex::encode(Sha256::digest(hello.token.as_bytes()));

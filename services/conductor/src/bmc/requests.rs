@@ -40,7 +40,7 @@ impl BmcRequests {
             .ok()
             .and_then(|id| state.node(id))
             .filter(|node| state.owner(node) == Some(&self.gate.cluster.own.id));
-        node.cloned().ok_or_else(|| Status::unavailable("the node is not this conductor's"))
+        node.cloned().ok_or_else(|| Status::unavailable("this conductor does not manage the node"))
     }
 }
 

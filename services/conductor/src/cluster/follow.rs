@@ -51,7 +51,10 @@ pub(crate) struct Followers {
 pub(crate) async fn follow(members: Arc<Members>, mut followers: Followers) {
     loop {
         if let Err(status) = follow_one(&members, &mut followers).await {
-            tracing::info!(error = status.message(), "no longer following; trying another member");
+            tracing::info!(
+                error = status.message(),
+                "replication stream ended; trying another member"
+            );
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
@@ -105,7 +108,7 @@ async fn open(
 async fn next<T>(updates: &mut Streaming<T>) -> Result<Option<T>, Status> {
     timeout(SILENCE_MAX, updates.message())
         .await
-        .map_err(|_| Status::deadline_exceeded("the member is silent"))?
+        .map_err(|_| Status::deadline_exceeded("the member's stream timed out"))?
 }
 
 async fn follow_share(

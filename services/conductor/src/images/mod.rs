@@ -391,7 +391,7 @@ async fn ask(
             None => {}
         }
     }
-    Err(Status::unavailable("it ended its answer without an image"))
+    Err(Status::unavailable("its response ended without an image"))
 }
 
 /// Whether the code means that the cache rejected the request, rather than failed to process it.

@@ -162,7 +162,7 @@ impl EventStream {
         let stream = jetstream
             .get_or_create_stream(wanted)
             .await
-            .map_err(server("make the event stream"))?;
+            .map_err(server("create the event stream"))?;
         let is_managed = super::target::is_of_hosts(config);
         Ok(Self { client, jetstream, stream, is_managed, room_bytes: 0.into() })
     }

@@ -18,7 +18,7 @@ pub enum StartError {
     #[error("{field}: {source}")]
     Address { field: &'static str, source: InvalidUrl },
     /// A listener has a wildcard address, and no advertised address is configured.
-    #[error("{field} is missing: {listen} is all addresses of this host, and others need one")]
+    #[error("{field} is missing: {listen} is a wildcard address, which clients cannot connect to")]
     Unadvertised {
         /// The missing field.
         field: &'static str,

@@ -25,10 +25,10 @@ pub(crate) fn monitor(
     let r = &mut registry;
     refused.register(r);
     metrics.register(r);
-    r.register("nodes", "Nodes that the ring gives it", nodes.clone());
-    r.register("nodes_claimed", "Nodes that it holds", claimed.clone());
+    r.register("nodes", "Nodes that the ring assigns to this conductor", nodes.clone());
+    r.register("nodes_claimed", "Nodes that this conductor has claimed", claimed.clone());
     r.register("lease_held", "1 while it holds its lease", lease.clone());
-    r.register("revision", "Newest event that it knows", revision.clone());
+    r.register("revision", "Revision of the newest replicated event", revision.clone());
     let sensors = SensorMetrics::register(r);
     let asked = cluster.clone();
     let told = cluster.clone();

@@ -239,8 +239,8 @@ async fn own_iso(context: &Context, job: &Job, node: &Node) -> Result<Option<Str
     let url = url.ok_or_else(|| {
         let id = &context.cluster.own.id;
         let message = format!(
-            "the node has network_data, which goes into a deploy ISO of its own; conductor {id} has \
-             none, for its configuration has no http.ramdisk_dir"
+            "the node has network_data, which needs its own deploy ISO; conductor {id} cannot \
+             serve one, because its configuration has no http.ramdisk_dir"
         );
         Failure::new(Reason::NotServed, message)
     })?;

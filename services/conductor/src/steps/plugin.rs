@@ -34,7 +34,7 @@ pub(super) fn check_offered_by(
     let requested = opened.collect::<Result<Vec<_>, _>>()?;
     check_offered(&requested, &session.steps).map_err(|mut problem| {
         for fault in &*session.plugin_faults {
-            problem.message += &format!("; not to be used: {fault}");
+            problem.message += &format!("; unusable plug-in: {fault}");
         }
         problem.into()
     })

@@ -38,7 +38,7 @@ async fn run_and_report(context: &Context, job: &Job) {
         return finish(context, job, StepReport::Failed { reason, message }).await;
     }
     if let Err(rejection) = report(context, job, StepReport::Started).await {
-        tracing::info!(node.id = %job.node, %rejection, "step not begun");
+        tracing::info!(node.id = %job.node, %rejection, "step start rejected");
         tokio::time::sleep(RETRY_PAUSE).await;
         return;
     }

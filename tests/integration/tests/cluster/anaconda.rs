@@ -392,7 +392,7 @@ async fn invalid_template_fails_before_the_machine_is_touched() {
         ("cmdline\n%ksappend /etc/passwd\n", "line 2: %ksappend is not taken"),
         ("cmdline\r%ksappend /etc/passwd\n", "line 1: %ksappend is not taken"),
         ("cmdline\nno-such-command\n", "Unknown command: no-such-command"),
-        (hungry.as_str(), "more memory or time than a template may"),
+        (hungry.as_str(), "exceeds the memory or time limit for templates"),
         (&format!("{}/none.ks", site.server), "the server answers 404"),
     ];
     for (template, reason) in cases {

@@ -93,8 +93,8 @@ async fn serve(host: &Host, node: NodeId, token: &str, commands: &Commands) {
         Ok(steps) => (steps, Vec::new()),
         Err(error) => {
             let error = chain(&error);
-            tracing::warn!(node.id = %node, error, "steps of ironic-python-agent not known");
-            (Vec::new(), vec![format!("its steps are not known: {error}")])
+            tracing::warn!(node.id = %node, error, "cannot list the steps of ironic-python-agent");
+            (Vec::new(), vec![format!("cannot list its steps: {error}")])
         }
     };
     let steps = steps.iter().map(step::offered_to_proto).collect();

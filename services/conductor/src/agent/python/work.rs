@@ -190,7 +190,8 @@ fn instance_info(node: &Node) -> JsonMap {
 /// itself.
 fn image_info(replica: &Replica, node: NodeId, task: &WriteImageTask) -> Result<Value, Refusal> {
     if task.partitions.is_some() {
-        let message = "ironic-python-agent gets images of whole disks only; boot our own deploy ramdisk for others";
+        let message =
+            "ironic-python-agent supports only whole-disk images; use Bessemer's deploy ramdisk";
         return Err(Refusal { reason: Reason::NotSupported, message: message.to_owned() });
     }
     let deployment = deployment(replica, node)?;

@@ -91,7 +91,7 @@ pub(crate) async fn render(
     // breaks than we do, so the directive is rejected anywhere.
     if let Some(at) = text.find("%ksappend") {
         let line = text[..at].matches('\n').count() + 1;
-        return Err(format!("line {line}: %ksappend is not taken; use %include"));
+        return Err(format!("line {line}: %ksappend is not supported; use %include"));
     }
     text.push_str(&conclusion(node, deployment, report_urls, &heartbeat_url, token)?);
     Ok(text)
@@ -184,7 +184,7 @@ fn seed(node: &Node, report_urls: &[String]) -> Result<String, String> {
             None => format!("base64 --decode > {target} <<END\n{}\nEND", BASE64.encode(content)),
         };
         writeln!(script, "mkdir -p \"$(dirname {target})\"\n{write}")
-            .expect("text can be written to");
+            .expect("writing to a String cannot fail");
         written.entry(content).or_insert(target);
     }
     script.push_str("%end\n");

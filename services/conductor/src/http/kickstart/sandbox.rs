@@ -54,7 +54,7 @@ pub(super) async fn render(template: &str, variables: Value) -> Result<String, S
 }
 
 fn too_much() -> String {
-    "it takes more memory or time than a template may".to_owned()
+    "it exceeds the memory or time limit for templates".to_owned()
 }
 
 async fn ask(job: &[u8]) -> io::Result<Vec<u8>> {
@@ -140,7 +140,7 @@ fn evaluate(job: &Job) -> Result<String, String> {
         format!("{line}{}{detail}", error.kind())
     })?;
     if text.len() > TEXT_BYTES_MAX {
-        return Err(format!("it comes to {} bytes, more than {TEXT_BYTES_MAX}", text.len()));
+        return Err(format!("it renders to {} bytes, more than {TEXT_BYTES_MAX}", text.len()));
     }
     Ok(text)
 }

@@ -90,7 +90,7 @@ fn introduce(f: &mut fmt::Formatter<'_>) -> fmt::Result {
 
 fn again(f: &mut fmt::Formatter<'_>) -> fmt::Result {
     writeln!(f, ":again")?;
-    writeln!(f, "echo Bessemer: asks again in {ASK_AGAIN_SECONDS} s")?;
+    writeln!(f, "echo Bessemer: retrying in {ASK_AGAIN_SECONDS} s")?;
     writeln!(f, "sleep {ASK_AGAIN_SECONDS}")?;
     writeln!(f, "chain --replace boot.ipxe || goto again")
 }

@@ -66,7 +66,7 @@ pub(super) fn inert(value: Value) -> Result<Value, Failure> {
             let fields = fields.into_iter().map(|(key, value)| {
                 if key.starts_with("__ansible_") {
                     let message = format!(
-                        "the node has a key `{key}`; rename it, for Ansible has its own meaning for `__ansible_…`"
+                        "the node has a key `{key}`; rename it, because Ansible reserves `__ansible_…`"
                     );
                     return Err(Failure::new(Reason::AnsibleKeyReserved, message));
                 }
