@@ -65,7 +65,9 @@ impl Tool {
         }
         match console.end.await {
             Ok(Err(error)) => Err(error),
-            Ok(Ok(())) | Err(_) => Err(self.failed(&ACTIVATE, "it ended at once".to_owned(), true)),
+            Ok(Ok(())) | Err(_) => {
+                Err(self.failed(&ACTIVATE, "it exited immediately".to_owned(), true))
+            }
         }
     }
 

@@ -166,7 +166,7 @@ impl Machine {
     async fn pulse(&self, entitled: FenceCheck<'_>) -> Result<(), HardwareError> {
         let order = ["chassis", "power", "diag"];
         if !self.power().await? {
-            let answer = "the machine is off; it gets an NMI only while it is on".to_owned();
+            let answer = "the machine is off; an NMI requires it to be on".to_owned();
             return Err(self.tool.failed(&order, answer, false));
         }
         entitled().await;

@@ -55,7 +55,7 @@ const PERMANENT_ERRORS: &[(&str, Cause)] = &[
     ("insufficient privilege", Cause::Other("; see driver_info.ipmi_priv_level")),
     ("unauthorized name", Cause::Login("ipmi_username")),
     ("invalid command", Cause::Other("")),
-    ("invalid data field in request", Cause::Other("; the BMC cannot do that")),
+    ("invalid data field in request", Cause::Other("; the BMC does not support this")),
     ("sol payload disabled", Cause::Other("; Serial-over-LAN is switched off in the BMC")),
     (
         "sol payload already active",

@@ -142,7 +142,9 @@ impl Drive {
             let drive = self.reread(service).await?;
             return match drive.is_inserted()? {
                 true if drive.holds(&[url.to_owned()])? => Ok(Insertion::Done),
-                true => Err(drive.0.request.failed("it holds another medium by now", true)),
+                true => {
+                    Err(drive.0.request.failed("another medium was inserted concurrently", true))
+                }
                 false if is_refusal || (is_accepted && !error.is_retryable()) => {
                     Ok(Insertion::Refused(naming_server(error, url)))
                 }

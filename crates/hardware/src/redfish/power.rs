@@ -109,7 +109,7 @@ pub(super) async fn inject_nmi(
 ) -> Result<(), HardwareError> {
     let now = state(&system)?;
     if now != ON {
-        let answer = format!("PowerState is {now}; a machine gets an NMI only while it is {ON}");
+        let answer = format!("PowerState is {now}; an NMI requires {ON}");
         return Err(system.request.failed(answer, false));
     }
     send(service, &system, &["Nmi"], entitled).await?.accepted().map(drop)
