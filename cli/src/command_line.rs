@@ -96,7 +96,7 @@ enum Command {
     Init(crate::host::site::Init),
     /// Run the services that `init` has set up, in the foreground
     Serve(crate::host::site::Serve),
-    /// Bring nodes or settings over from Ironic
+    /// Import nodes or settings from Ironic
     #[command(subcommand)]
     Import(crate::commands::import::ImportCommand),
     /// Manage nodes.

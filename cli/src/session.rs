@@ -204,30 +204,30 @@ fn hint(refusal: &Refusal) -> Option<&'static str> {
         // No role lifts the rules for projects.
         "PERMISSION_DENIED" if refusal.metadata.contains_key("project") => return None,
         "PERMISSION_DENIED" => "`bessemer token issue` or `pki issue` give people other roles",
-        "NODE_NOT_FOUND" => "`bessemer node list` shows what there is",
-        "PORT_NOT_FOUND" => "`bessemer port list` shows what there is",
+        "NODE_NOT_FOUND" => "`bessemer node list` lists the nodes",
+        "PORT_NOT_FOUND" => "`bessemer port list` lists the ports",
         "RESOURCE_NOT_FOUND" if is_of("image") => {
-            "`bessemer image list` shows what there is; a path begins with `./` or `/`"
+            "`bessemer image list` lists the images; a path begins with `./` or `/`"
         }
         "RESOURCE_NOT_FOUND" if is_of("host") => "`bessemer host list` shows the hosts",
         "RESOURCE_NOT_FOUND" if is_of("token") => "`bessemer token list` shows the tokens",
-        "IMAGE_PINNED" => "`bessemer image unpin` lets the cache drop it",
+        "IMAGE_PINNED" => "`bessemer image unpin` allows it to be evicted",
         "IMAGE_IN_USE" => "--force evicts it anyway; the next request prepares it again",
         "VERSION_CONFLICT" => "`bessemer node show` shows its current version",
         "NO_SUCCESSOR" => {
             "`bessemer conductor list` shows the conductors; --force drains it anyway"
         }
-        "NODE_PROTECTED" => "`bessemer node set --protected false` ends that",
-        "NODE_RETIRED" => "`bessemer node set --retired false` ends that",
+        "NODE_PROTECTED" => "`bessemer node set --protected false` removes the protection",
+        "NODE_RETIRED" => "`bessemer node set --retired false` returns the node to service",
         "IN_MAINTENANCE" => "`bessemer node maintenance off` ends it",
-        "CONSOLE_IN_USE" => "--take-over ends that",
+        "CONSOLE_IN_USE" => "--take-over disconnects the current user",
         "MEMBER_NOT_FOUND" | "MEMBER_TAKEN" => "`bessemer cluster status` shows the members",
         "MEMBER_NOT_READY" => {
-            "`bessemer cluster status` shows how far it is; `promote --wait` waits"
+            "`bessemer cluster status` shows its progress; `promote --wait` waits for it"
         }
         "NO_CONDUCTOR_FOR_DRIVER" => "`bessemer cluster status` shows the conductors",
         "IMAGE_CHECKSUM_MISSING" => "give --checksum, or --os-hash-algo and --os-hash-value",
-        "IMAGE_FORMAT_MISMATCH" => "leave --disk-format out to have the format found out",
+        "IMAGE_FORMAT_MISMATCH" => "omit --disk-format to detect the format",
         _ => return None,
     })
 }
@@ -252,7 +252,7 @@ mod tests {
         assert_eq!(failure.exit(), Exit::Refused);
         assert_eq!(
             failure.to_string(),
-            "error: no node `m9`\nhint: `bessemer node list` shows what there is"
+            "error: no node `m9`\nhint: `bessemer node list` lists the nodes"
         );
     }
 

@@ -98,7 +98,7 @@ pub(crate) enum AllocationCommand {
     Renew(Renew),
     /// List allocations
     List(List),
-    /// Show one entry.
+    /// Show an allocation.
     Show(Show),
     /// Delete an allocation and release its node.
     Delete(Delete),
@@ -150,7 +150,7 @@ struct Group {
     /// A node key over whose values the nodes are distributed evenly.
     #[arg(long, value_name = "KEY", requires = "count")]
     spread: Option<NodeKey>,
-    /// The most nodes with one value of --spread. Default: an equal share.
+    /// Maximum number of nodes with one value of --spread. Default: an equal share.
     #[arg(long, value_name = "N", requires = "spread")]
     max_per_value: Option<u32>,
     /// Free each node after this time, such as `10m`, unless it is deployed or renewed.
@@ -186,7 +186,7 @@ pub(crate) struct List {
     /// Filter by owner.
     #[arg(long, default_value = "", hide_default_value = true)]
     owner: String,
-    /// `active` or `error`
+    /// Filter by state: `active` or `error`.
     #[arg(long, default_value = "", hide_default_value = true)]
     state: String,
     /// Filter by group.

@@ -46,7 +46,7 @@ pub(crate) struct ProbeArguments {
     /// Have a conductor of the cluster read the BMC, instead of this computer
     #[arg(long, conflicts_with = "record")]
     from_conductor: bool,
-    /// That conductor's group
+    /// Conductor group to use with --from-conductor
     #[arg(long, value_name = "GROUP", requires = "from_conductor")]
     conductor_group: Option<String>,
 }

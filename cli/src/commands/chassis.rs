@@ -37,7 +37,7 @@ fn id(chassis: &Chassis) -> String {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ChassisCommand {
-    /// List all entries.
+    /// List chassis.
     List,
     /// Show a chassis; `node list --chassis` shows its nodes.
     Show {

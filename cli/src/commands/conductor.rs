@@ -68,7 +68,7 @@ pub(crate) enum ConductorCommand {
     },
     /// Remove an offline conductor from the list. It registers again if it is started.
     Forget {
-        /// Its id.
+        /// Id of the conductor.
         conductor: String,
     },
     /// Assign nodes to a drained conductor again.

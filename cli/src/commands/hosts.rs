@@ -58,9 +58,9 @@ pub(crate) enum HostCommand {
         #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "1h")]
         valid_for: Duration,
     },
-    /// Remove a host for good, whether it is up or lost, and refuse its certificates.
+    /// Remove a host permanently, whether it is up or lost, and refuse its certificates.
     Retire {
-        /// Its id in `host list`.
+        /// Id of the host, from `host list`.
         id: u64,
         /// Do not wait until its nodes and images have moved.
         #[arg(long, help_heading = "Safety")]
@@ -71,9 +71,9 @@ pub(crate) enum HostCommand {
     },
     /// Make a host safe to reboot. It gets its nodes back by itself afterwards.
     PrepareReboot {
-        /// Its id in `host list`.
+        /// Id of the host, from `host list`.
         id: u64,
-        /// Give it its nodes back without a reboot.
+        /// Return the host's nodes to it without a reboot.
         #[arg(long)]
         cancel: bool,
         /// Stop waiting after this time; the host gets no new nodes meanwhile.

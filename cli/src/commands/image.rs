@@ -108,7 +108,7 @@ fn details(image: &Image, _: SystemTime) -> Vec<(&'static str, String)> {
 pub(crate) enum ImageCommand {
     /// Write a small qcow2 image for simulated machines. It holds no operating system
     Sample {
-        /// A file that does not exist yet
+        /// Output file; must not exist yet
         file: std::path::PathBuf,
     },
     /// Prepare an image, or return it if it is already prepared.
@@ -186,7 +186,7 @@ impl ImageCommand {
                     return session.format.show(&image, &IMAGES);
                 }
                 print(&format!(
-                    "{} is dropped, {} are free\n",
+                    "{} is evicted, {} freed\n",
                     image.name,
                     quantity::bytes(resolved(&image).pack_size_bytes)
                 ))
@@ -223,10 +223,10 @@ async fn verify(session: &Session, image: String) -> Result<(), Failure> {
             return session.format.show(&image, &IMAGES);
         }
         let read = quantity::bytes(resolved(&image).pack_size_bytes);
-        return print(&format!("{name} is whole: {chunks} chunks, {read} read\n"));
+        return print(&format!("{name} is intact: {chunks} chunks, {read} read\n"));
     }
     Err(Failure::failed(format!("{damaged} of {chunks} chunks of {name} are damaged"))
-        .hint(format!("they are being made again from {}; verify it once more", source(&image))))
+        .hint(format!("they are being rebuilt from {}; verify the image again", source(&image))))
 }
 
 async fn pin(session: &Session, image: String, pinned: bool) -> Result<(), Failure> {

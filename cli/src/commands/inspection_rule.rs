@@ -63,7 +63,7 @@ fn words(part: &Value, order: [&str; 2]) -> String {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum InspectionRuleCommand {
-    /// Create an entry.
+    /// Create a rule.
     Create {
         #[command(flatten)]
         fields: Fields,
@@ -72,12 +72,12 @@ pub(crate) enum InspectionRuleCommand {
     },
     /// List rules in the order in which they are applied.
     List,
-    /// Show one entry.
+    /// Show a rule.
     Show {
         /// Name or id
         name: String,
     },
-    /// Replace an entry; omitted fields are cleared.
+    /// Replace a rule; omitted fields are cleared.
     Replace {
         #[command(flatten)]
         fields: Fields,
@@ -151,7 +151,7 @@ impl FromStr for Actions {
     fn from_str(text: &str) -> Result<Self, String> {
         let action = |Given { op, field, value, multiple }| match multiple.as_str() {
             "" => Ok(InspectionAction { op, field, value: value.as_ref().map(to_proto) }),
-            _ => Err("holds `multiple`, which is of conditions".to_owned()),
+            _ => Err("has `multiple`, which applies only to conditions".to_owned()),
         };
         list(text, "actions with `op`")?.into_iter().map(action).collect::<Result<_, _>>().map(Self)
     }

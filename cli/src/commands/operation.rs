@@ -58,10 +58,10 @@ fn node_label(operation: &Operation) -> &str {
 pub(crate) enum OperationCommand {
     /// List running and recent operations, newest first.
     List {
-        /// Only those of this node, by name or id.
+        /// Filter by node name or id.
         #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
         node: Option<String>,
-        /// Only those in this state; repeatable.
+        /// Filter by state; repeatable.
         #[arg(long, value_parser = bessemer_wire::operation::STATES)]
         state: Vec<String>,
         /// The number of operations to list; 0 lists all.
@@ -70,7 +70,7 @@ pub(crate) enum OperationCommand {
     },
     /// Show an operation. With --wait, exit with code 1 unless it succeeds.
     Show {
-        /// Its id, which is the command id of the order.
+        /// Id of the operation, which is the command id of the order.
         operation: String,
         #[command(flatten)]
         wait: Wait,

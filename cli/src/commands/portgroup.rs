@@ -30,7 +30,7 @@ const PORTGROUPS: View<Portgroup> = View {
             ("Node", spec(it).node_id),
             ("Address", spec(it).address),
             ("Mode", spec(it).mode),
-            ("Ports work alone", if alone { "yes" } else { "no" }.to_owned()),
+            ("Standalone ports", if alone { "yes" } else { "no" }.to_owned()),
             ("Physical network", spec(it).physical_network),
             ("Category", spec(it).category),
             ("Version", it.version.to_string()),

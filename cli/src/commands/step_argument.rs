@@ -29,7 +29,7 @@ impl FromStr for RequestedSteps {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let steps: Vec<Given> = list(text, "steps with `step` and the like")?;
+        let steps: Vec<Given> = list(text, "steps, each with the key `step`")?;
         Ok(Self(steps.into_iter().map(Given::into_proto).collect()))
     }
 }

@@ -68,7 +68,7 @@ impl SupportBundle {
             return session.format.data(&json!({ "file": self.file, "missing": missing }));
         }
         for missing in &missing {
-            eprintln!("not in it: {missing}");
+            eprintln!("not included: {missing}");
         }
         print(&format!("{}: read it before you send it to others\n", self.file.display()))
     }

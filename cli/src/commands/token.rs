@@ -117,8 +117,10 @@ impl Issue {
         let expires = valid_for.map(|valid_for| now.saturating_add(valid_for).as_secs());
         let new =
             NewToken::issue(&identity, expires, bessemer_random::bytes()).ok_or_else(|| {
-                Failure::refused(format!("a {role} is known by its certificate, not by a token"))
-                    .hint("`bessemer pki issue` makes certificates")
+                Failure::refused(format!(
+                    "role {role} authenticates with a certificate, not a token"
+                ))
+                .hint("`bessemer pki issue` issues certificates")
             })?;
         let live_note = format!(
             "note: the token is live: all members accept it now, {}. `bessemer token revoke {}` \

@@ -66,7 +66,7 @@ pub(crate) enum ContextCommand {
     Use { name: String },
     /// List saved contexts.
     List,
-    /// Delete an entry.
+    /// Delete a saved context.
     Delete { name: String },
 }
 
@@ -79,7 +79,9 @@ impl ContextCommand {
             Self::List => return all.list(format),
             Self::Save { name } => {
                 if given.api.is_empty() {
-                    return Err(Failure::refused("--api is missing: it says where the cluster is"));
+                    return Err(Failure::refused(
+                        "--api is missing; give the URLs of the cluster's members",
+                    ));
                 }
                 all.current.get_or_insert_with(|| name.clone());
                 all.contexts.insert(name, given.with_absolute_paths()?);
@@ -143,7 +145,10 @@ impl Context {
         ];
         for file in files.into_iter().flatten() {
             *file = std::path::absolute(&*file).map_err(|error| {
-                Failure::refused(format!("no path to {}: {error}", file.display()))
+                Failure::refused(format!(
+                    "cannot make {} an absolute path: {error}",
+                    file.display()
+                ))
             })?;
         }
         Ok(self)
@@ -192,7 +197,7 @@ impl Contexts {
             let known: Vec<_> = self.contexts.keys().map(String::as_str).collect();
             let known = if known.is_empty() { "nothing".to_owned() } else { known.join(", ") };
             Failure::refused(format!("no context `{name}`; {} has {known}", file.display()))
-                .hint("`bessemer --api URL context save NAME` keeps one")
+                .hint("`bessemer --api URL context save NAME` saves one")
         })
     }
 
@@ -223,7 +228,7 @@ fn file() -> Result<PathBuf, Failure> {
         .or_else(|| path("HOME").map(|home| home.join(".config").join(DEFAULT_FILE)))
         .ok_or_else(|| {
             Failure::refused(format!(
-                "neither {FILE_VARIABLE} nor HOME says where contexts are kept"
+                "cannot locate the contexts file; set {FILE_VARIABLE} or HOME"
             ))
         })
 }

@@ -79,7 +79,7 @@ impl Init {
     fn run(self) -> Result<(), Failure> {
         let authority = Authority::make(self.valid_for)?;
         std::fs::create_dir_all(&self.dir).map_err(|error| {
-            Failure::refused(format!("cannot make {}: {error}", self.dir.display()))
+            Failure::refused(format!("cannot create {}: {error}", self.dir.display()))
         })?;
         check_absent(&self.dir, [CA_KEY_FILE, CA_FILE])?;
         write(&self.dir.join(CA_KEY_FILE), &authority.key_pem(), Access::Secret)?;
@@ -102,18 +102,18 @@ impl Issue {
         let listens = matches!(identity.role, Role::Member | Role::Conductor | Role::ImageCache);
         if listens && self.hosts.is_empty() {
             return Err(Failure::refused(format!(
-                "a {role} listens, so others must know it by its host"
+                "a certificate for role {role} needs the host's name or address"
             ))
-            .hint("--host NAME-OR-ADDRESS, once for each by which it is reached"));
+            .hint("give --host NAME-OR-ADDRESS for each name or address that clients use"));
         }
         if !listens && !self.hosts.is_empty() {
             return Err(Failure::refused(format!(
-                "--host is for services that listen, which a {role} does not"
+                "--host applies only to services that listen, not to role {role}"
             )));
         }
         let authority = Authority::open(&self.dir)?.ok_or_else(|| {
-            Failure::refused(format!("{} holds no authority", self.dir.display()))
-                .hint("`bessemer pki init` makes one")
+            Failure::refused(format!("{} has no certificate authority", self.dir.display()))
+                .hint("`bessemer pki init` creates one")
         })?;
         // The services of a host that `init` has set up read ROLE.pem.
         let current =
@@ -141,7 +141,7 @@ impl Issue {
 
 fn check_absent(dir: &Path, names: [&str; 2]) -> Result<(), Failure> {
     names.iter().map(|name| dir.join(name)).find(|it| it.exists()).map_or(Ok(()), |path| {
-        Err(Failure::refused(format!("{} is there already", path.display()))
-            .hint("another --dir, or --force to replace a certificate"))
+        Err(Failure::refused(format!("{} already exists", path.display()))
+            .hint("use another --dir, or --force to replace a certificate"))
     })
 }

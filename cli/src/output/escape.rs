@@ -23,7 +23,7 @@ pub(crate) fn escaped(text: &str) -> Cow<'_, str> {
     for character in text.chars() {
         if is_active(character) {
             write!(shown, "\\u{:04x}", u32::from(character))
-                .expect("a string takes all that is written");
+                .expect("writing to a String cannot fail");
         } else {
             shown.push(character);
         }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
     DescriptorPool::decode(bessemer_proto::FILE_DESCRIPTOR_SET)
-        .expect("the descriptors were made by the build that made the messages")
+        .expect("the build generates valid descriptors")
 });
 
 /// Converts an API message to JSON.
@@ -18,12 +18,12 @@ pub(crate) fn json<M: Message + Name>(message: &M) -> Value {
         .get_message_by_name(&M::full_name())
         .expect("the descriptors hold every message of the build");
     let mut dynamic = DynamicMessage::new(descriptor);
-    dynamic.transcode_from(message).expect("message and descriptor are of one build");
+    dynamic.transcode_from(message).expect("message and descriptor come from the same build");
     let options =
         SerializeOptions::new().use_proto_field_name(true).stringify_64_bit_integers(false);
     let value = dynamic
         .serialize_with_options(serde_json::value::Serializer, &options)
-        .expect("messages hold only what JSON has");
+        .expect("messages are representable as JSON");
     whole_numbers(value)
 }
 

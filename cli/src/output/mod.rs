@@ -118,7 +118,7 @@ impl Format {
             Self::Json | Self::Table | Self::Wide | Self::Name => json(),
         };
         let text =
-            text.map_err(|error| Failure::failed(format!("cannot print the answer: {error}")))?;
+            text.map_err(|error| Failure::failed(format!("cannot print the response: {error}")))?;
         print(&text)
     }
 }

@@ -43,7 +43,7 @@ impl Table {
             let mut line = String::new();
             for (cell, width) in row.iter().zip(&widths) {
                 let padding = width - measure_text_width(cell) + GAP;
-                write!(line, "{cell}{:padding$}", "").expect("strings take all that is written");
+                write!(line, "{cell}{:padding$}", "").expect("writing to a String cannot fail");
             }
             text.push_str(line.trim_end());
             text.push('\n');
@@ -60,7 +60,8 @@ pub(crate) fn fields(pairs: &[(&str, String)]) -> String {
         // Indent continuation lines to the value column.
         let indent = format!("\n{:1$}", "", width + GAP);
         let value = if value.is_empty() { "-".to_owned() } else { value.replace('\n', &indent) };
-        writeln!(text, "{title:width$}{:GAP$}{value}", "").expect("strings take all");
+        writeln!(text, "{title:width$}{:GAP$}{value}", "")
+            .expect("writing to a String cannot fail");
     }
     text
 }

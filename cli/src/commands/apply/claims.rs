@@ -89,7 +89,7 @@ impl Reconciler<'_> {
         let work = async |name: &str, show: Show<'_>| {
             let claim = claims.iter().find(|claim| claim.name == name);
             let Some((claim, planned)) = claim.zip(plan.iter().find(|it| it.name == name)) else {
-                return Err(Failure::refused(format!("`{name}` is in no manifest")));
+                return Err(Failure::refused(format!("no manifest describes `{name}`")));
             };
             let host = match self.allocated(claim).await? {
                 Some(host) => host,

@@ -213,7 +213,7 @@ fn way(
         other => {
             let last = if status.last_error.is_empty() { "" } else { ": " };
             let error = &status.last_error;
-            return Err(format!("is `{other}`, which is a person's to end{last}{error}"));
+            return Err(format!("is `{other}`, which an operator must resolve{last}{error}"));
         }
     };
     steps.extend(deploy());

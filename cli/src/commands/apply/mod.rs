@@ -155,12 +155,11 @@ impl Apply {
             return applied.record_origins(&wanted).await;
         }
         if count > self.max_nodes {
-            let message = format!(
-                "{count} machines are to be changed, more than --max-nodes {}",
-                self.max_nodes
+            let message =
+                format!("{count} machines would change, more than --max-nodes {}", self.max_nodes);
+            return Err(
+                Failure::refused(message).hint("nothing was done; raise --max-nodes to allow this")
             );
-            return Err(Failure::refused(message)
-                .hint("nothing was done; raise it if that is what you mean"));
         }
         let is_stdin_used = self.files.iter().any(|file| file.as_os_str() == "-");
         if !self.yes
@@ -229,7 +228,7 @@ fn show(format: Format, plan: &[Planned], is_dry_run: bool) -> Result<(), Failur
                 format!("has pending changes, which need --reinstall: {}", pending.join(", "));
             table.row(vec![name.clone(), what]);
         } else if steps.is_empty() {
-            table.row(vec![name.clone(), "is as it is to be".to_owned()]);
+            table.row(vec![name.clone(), "is up to date".to_owned()]);
         }
         for (place, step) in steps.iter().enumerate() {
             let name = if place == 0 { name.clone() } else { String::new() };

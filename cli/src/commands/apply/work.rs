@@ -38,7 +38,7 @@ impl Reconciler<'_> {
                 Some((machine, planned)) => {
                     Box::pin(self.bring(machine, planned, names.len(), show)).await
                 }
-                None => Err(Failure::refused(format!("`{name}` is in no manifest"))),
+                None => Err(Failure::refused(format!("no manifest describes `{name}`"))),
             }
         };
         together(&names, work).await
@@ -303,7 +303,7 @@ fn check_step(
         return Err(Failure::refused(message).hint(hint));
     }
     if last == Some(step) {
-        let message = format!("node {name}: `{step}` was done, and is still to be done");
+        let message = format!("node {name}: `{step}` has completed, but the node still needs it");
         return Err(Failure::failed(message)
             .hint("another caller may be changing it; `bessemer node history` shows which"));
     }

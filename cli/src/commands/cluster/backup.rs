@@ -21,7 +21,7 @@ use crate::session::Session;
 /// `bessemer cluster restore`.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
-    /// The backup
+    /// Backup file to restore
     file: PathBuf,
     /// Directory of the new member, as in its configuration; must be new or empty
     #[arg(long, value_name = "DIR")]
@@ -71,7 +71,7 @@ async fn receive(
     let mut out = to.create()?;
     loop {
         let slice = slices.message().await.map_err(|status| {
-            Failure::failed(format!("the member broke off: {}", status.message()))
+            Failure::failed(format!("the member interrupted the backup: {}", status.message()))
                 .hint("run the command again; another member can be asked with --api")
         })?;
         let Some(slice) = slice else { break };
@@ -86,7 +86,7 @@ async fn check(file: &Path) -> Result<Header, Failure> {
     let checked = tokio::task::spawn_blocking(move || backup::verify(&path)).await;
     checked
         .map_err(|error| Failure::failed(error.to_string()))?
-        .map_err(|damaged| Failure::failed(format!("the backup is not whole: {damaged}")))
+        .map_err(|damaged| Failure::failed(format!("the backup is damaged: {damaged}")))
 }
 
 fn show(session: &Session, file: &Path, header: &Header, size_bytes: u64) -> Result<(), Failure> {
@@ -168,10 +168,10 @@ pub(super) fn told(restored: &Restored, data_dir: &Path, member_id: u64) -> Stri
 Restored cluster {cluster} up to revision {revision} into {dir}.
 
 Lost: every event after revision {revision}, that is whatever was acknowledged after {at}, and the
-outcomes of those commands: one that is sent again is done again. What machines have done since is not known.
+outcomes of those commands: a retried command is applied again. What machines have done since is not known.
 
 Next:
-  1. Make sure that no member and no conductor of before is running.
+  1. Make sure that no member or conductor of the old cluster is running.
   2. Start member {member_id} on {dir}; it leads alone.
   3. Start the other members with empty directories; for each, `bessemer cluster add ID ADDRESS`, then
      `bessemer cluster promote ID --wait`.

@@ -80,7 +80,7 @@ pub(super) fn show(
         Format::Json | Format::Yaml => session.format.data(&message_json(answer)),
         Format::Name => session.format.list(&answer.members, &MEMBERS),
         Format::Table | Format::Wide => {
-            let said = if answer.changed { done() } else { "nothing had to be done".to_owned() };
+            let said = if answer.changed { done() } else { "no change was needed".to_owned() };
             let members = MEMBERS.table(&answer.members, false, SystemTime::now()).render();
             print(&format!("{said}\n\n{members}"))
         }

@@ -103,7 +103,7 @@ impl ClusterCommand {
             }
             Self::Promote { id, wait, timeout } => {
                 let answer = members::promote(&session.client, id, wait, timeout).await?;
-                members::show(session, &answer, || format!("member {id} votes"))
+                members::show(session, &answer, || format!("member {id} is a voter"))
             }
             Self::Remove { id, force } => {
                 let request = RemoveMemberRequest { id, force };
@@ -114,7 +114,7 @@ impl ClusterCommand {
             }
             Self::TransferLeader { id } => {
                 let answer = session.client.transfer_leader(TransferLeaderRequest { id }).await?;
-                members::show(session, &answer, || format!("member {id} leads"))
+                members::show(session, &answer, || format!("member {id} is the leader"))
             }
             Self::Holds => holds::list(session).await,
             Self::Release(release) => release.run(session).await,

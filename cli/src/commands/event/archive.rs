@@ -108,7 +108,7 @@ impl Archive {
     fn wrong(&self, error: &dyn std::fmt::Display) -> Failure {
         let (path, line) = (self.path.display(), self.number);
         Failure::failed(format!("{path}, line {line}: {error}"))
-            .hint("only what `bessemer event export` wrote can be read")
+            .hint("give a file from `bessemer event export`")
     }
 }
 

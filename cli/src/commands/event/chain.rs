@@ -43,7 +43,7 @@ pub(crate) enum ChainErrorKind {
     #[error("{field} is `{told}` but the record says `{recorded}`")]
     Contradiction { field: &'static str, told: String, recorded: String },
     /// An event of the subject is missing or duplicated.
-    #[error("{subject} has sequence {found} where {expected} was due")]
+    #[error("{subject} has sequence {found}, expected {expected}")]
     Sequence { subject: String, found: u64, expected: u64 },
     /// This record or an earlier one was altered.
     #[error("the hash is {told} but the records so far give {computed}")]

@@ -94,8 +94,8 @@ fn cannot_verify(reason: &str) -> Failure {
 
 pub(super) fn broken(error: &ChainError) -> Failure {
     Failure::failed(format!("history is broken at {error}")).hint(
-        "do not trust what follows it; another member may hold the right one: \
-         ask each with --api",
+        "do not trust later events; another member may have an intact history, so try each \
+         with --api",
     )
 }
 

@@ -71,7 +71,7 @@ fn find(state: &State, wanted: &str, revision: u64) -> Result<Node, Failure> {
     });
     let node = named.next().ok_or_else(|| {
         Failure::refused(format!("no node `{wanted}` at revision {revision}"))
-            .hint("without --node, all there were are listed")
+            .hint("omit --node to list all nodes at that revision")
     })?;
     Ok(node::to_proto(state, node))
 }

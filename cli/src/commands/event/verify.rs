@@ -47,7 +47,7 @@ impl Verify {
         let there = chain.first()..=chain.revision();
         if let Some(absent) = witnesses.iter().find(|witness| !there.contains(&witness.revision)) {
             return Err(Failure::failed(format!(
-                "revision {} of --against is not there: history begins at revision {} and ends at revision {}",
+                "revision {} of --against is out of range: history begins at revision {} and ends at revision {}",
                 absent.revision,
                 there.start(),
                 there.end()

@@ -75,7 +75,7 @@ fn power(node: &Node) -> String {
 fn progress(node: &Node) -> String {
     let status = status(node);
     if let Some(turn) = status.progress.as_ref().and_then(|progress| progress.turn) {
-        return format!("in line, {} of {}", turn.position, turn.waiting);
+        return format!("queued, {} of {}", turn.position, turn.waiting);
     }
     let Some(step) = steps::running(status) else { return String::new() };
     match steps::transfer(status) {

@@ -85,7 +85,7 @@ pub(crate) struct DeploymentArguments {
     #[arg(long, default_value = "", hide_default_value = true, help_heading = "Image")]
     image_download_source: String,
     /// `direct`, `custom-agent`, `ramdisk`, `ansible`, `bootc`, `anaconda`, `noop` or `autodetect`;
-    /// the node's when not given
+    /// defaults to the node's
     #[arg(long, default_value = "", hide_default_value = true)]
     deploy_interface: String,
     /// URL of the ISO to boot, with `ramdisk`.
@@ -258,7 +258,7 @@ impl DeploymentArguments {
             None if self.digest.is_empty() && self.partitions.image_type.is_empty() => None,
             None => {
                 return Err(Failure::refused(
-                    "a checksum, a format and a type are of an image: give --image",
+                    "a checksum, a format or an image type requires --image",
                 ));
             }
         };

@@ -77,7 +77,7 @@ impl Set {
     /// The update request, without a node.
     fn update(&self) -> Result<UpdateNodeRequest, Failure> {
         if self.name.is_some() && self.change.selection.single().is_none() {
-            return Err(Failure::refused("--name is of one node, and several may be meant"));
+            return Err(Failure::refused("--name requires a single node"));
         }
         let mut paths = self.spec.mask();
         paths.extend(self.name.as_ref().map(|_| "name".to_owned()));
@@ -181,7 +181,7 @@ mod tests {
             let line = format!("set --name m3 {nodes}");
             let set = Line::parse_from(line.split(' ')).set;
             let error = set.update().unwrap_err().to_string();
-            assert!(error.contains("--name is of one node"), "{line}: {error}");
+            assert!(error.contains("--name requires a single node"), "{line}: {error}");
         }
     }
 }

@@ -186,7 +186,7 @@ impl Change {
             if is_given {
                 let count = nodes.len();
                 return Err(Failure::refused(format!(
-                    "{option} is of one node, and {count} are meant"
+                    "{option} requires a single node, but {count} are selected"
                 )));
             }
         }

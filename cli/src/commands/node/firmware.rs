@@ -19,7 +19,7 @@ const FIRMWARE: View<NodeFirmware> = View {
     name: |it| it.revision.to_string(),
     fields: |it, _| {
         let secure_boot = match it.secure_boot {
-            None => "not told",
+            None => "not reported",
             Some(true) => "on",
             Some(false) => "off",
         };

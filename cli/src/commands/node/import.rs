@@ -22,7 +22,7 @@ use bessemer_wire::ErrorCode;
 /// `node import`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Import {
-    /// The file; its format is found from its content
+    /// Inventory file; its format is detected from its content
     file: PathBuf,
     /// Hardware type of the machines for which the file names none, or an unknown one. Default:
     /// redfish

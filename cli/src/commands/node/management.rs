@@ -49,7 +49,7 @@ pub(crate) struct Media {
 impl Media {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         if !self.detach && self.attach.as_deref().is_none_or(str::is_empty) {
-            return Err(Failure::refused("--attach is empty; --detach takes the image out"));
+            return Err(Failure::refused("--attach is empty; use --detach to eject the image"));
         }
         let ask = async |NodeRequest { node, command_id, version }| {
             let image_url = self.attach.clone().unwrap_or_default();

@@ -40,9 +40,9 @@ use crate::session::Session;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
-    /// Enroll  the machines behind Redfish BMCs and make them `manageable`. Erases nothing
+    /// Enroll the machines behind Redfish BMCs and make them `manageable`. Erases nothing
     Enroll(enroll::Enroll),
-    /// Enroll  machines from a spreadsheet (CSV, XLSX), instackenv.json, a Bifrost inventory or a
+    /// Enroll machines from a spreadsheet (CSV, XLSX), instackenv.json, a Bifrost inventory or a
     /// `baremetal create` file
     Import(self::import::Import),
     /// Create a node.

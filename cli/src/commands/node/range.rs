@@ -44,10 +44,10 @@ impl FromStr for NodeRange {
             return Err("has a `]` without its `[`".to_owned());
         }
         if count > NAMES_MAX {
-            return Err(format!("stands for more than {NAMES_MAX} names"));
+            return Err(format!("expands to more than {NAMES_MAX} names"));
         }
         if !groups.is_empty() && name_bytes + rest.len() > NAME_BYTES_MAX {
-            return Err(format!("stands for names of more than {NAME_BYTES_MAX} characters"));
+            return Err(format!("expands to names of more than {NAME_BYTES_MAX} characters"));
         }
         Ok(Self { groups, rest: rest.to_owned(), count })
     }

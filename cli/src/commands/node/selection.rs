@@ -82,7 +82,7 @@ impl Selection {
             let nodes = session.client.all_nodes(&filter).await?;
             if nodes.is_empty() {
                 return Err(Failure::refused("no node matches --select")
-                    .hint("`bessemer node list` shows what there is"));
+                    .hint("`bessemer node list` lists the nodes"));
             }
             let nodes = if skips_allocated { without_allocated(nodes)? } else { nodes };
             let id = |node: &Node| node.metadata.as_ref().map(|metadata| metadata.id.clone());
@@ -94,7 +94,7 @@ impl Selection {
         let mut seen = HashSet::new();
         if self.nodes.iter().map(|range| range.count).sum::<usize>() > NAMES_MAX {
             return Err(Failure::refused(format!(
-                "the arguments stand for more than {NAMES_MAX} names"
+                "the arguments expand to more than {NAMES_MAX} names"
             )));
         }
         let names = self.nodes.iter().flat_map(NodeRange::names);

@@ -160,11 +160,11 @@ fn next_commands(node: &Node) -> String {
              `bessemer node history {name}` shows what happened"
         ),
         "service failed" => format!(
-            "fix the cause, then `bessemer node service {name}` does other steps and `bessemer node abort {name}` returns to its own \
-             system"
+            "fix the cause, then `bessemer node service {name}` runs further steps and \
+             `bessemer node abort {name}` returns to the deployed system"
         ),
         "rescue failed" | "unrescue failed" => format!(
-            "`bessemer node unrescue {name}` boots its own system again; `bessemer node history {name}` shows what happened"
+            "`bessemer node unrescue {name}` boots the deployed system again; `bessemer node history {name}` shows what happened"
         ),
         "enroll" => format!(
             "check driver and driver_info (`bessemer node show {name}`), then `bessemer node manage {name}`"

@@ -162,11 +162,12 @@ impl Apply {
         let count = status(&plan).pending_count as usize;
         if count > self.max_nodes {
             let message = format!(
-                "{count} machines would take part, more than --max-nodes {}",
+                "the rollout would include {count} machines, more than --max-nodes {}",
                 self.max_nodes
             );
-            return Err(Failure::refused(message)
-                .hint("nothing was done; raise it if that is what you mean"));
+            return Err(
+                Failure::refused(message).hint("nothing was done; raise --max-nodes to allow this")
+            );
         }
         let image = request.spec.as_mut().and_then(|spec| spec.deployment.as_mut()?.image.as_mut());
         if let Some((argument, image)) = self.asked.image.as_deref().zip(image) {

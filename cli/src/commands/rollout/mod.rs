@@ -119,7 +119,7 @@ impl RolloutCommand {
             return session.format.show(&steered, &view::ROLLOUTS);
         }
         let RolloutStatus { state, in_flight_count, pending_count, .. } = status(&steered);
-        let left = if state == "running" { "" } else { ", left to end" };
+        let left = if state == "running" { "" } else { ", which will finish" };
         let name = label(&steered);
         print(&format!(
             "rollout {name} is {state}: {in_flight_count} in flight{left}; {pending_count} have not begun\n"

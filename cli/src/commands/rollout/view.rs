@@ -138,9 +138,7 @@ fn plan_fields(plan: &Rollout) -> Vec<(&'static str, String)> {
         ("Machines", format!("{total} take part, {} are not touched", status.skipped_count)),
         (
             "At once",
-            format!(
-                "{canary} first; then as many as have succeeded and one, up to {max_in_flight}"
-            ),
+            format!("{canary} first; then one more than have succeeded, up to {max_in_flight}"),
         ),
         ("Done when", health.unwrap_or_else(|| "`active`".to_owned())),
         ("Stops when", format!("one of the first {canary} fails, or more than {percent} % of all")),
@@ -190,7 +188,7 @@ mod tests {
         let expected = "\
 Plan        deploy debian-12.qcow2
 Machines    187 take part, 13 are not touched
-At once     1 first; then as many as have succeeded and one, up to 20
+At once     1 first; then one more than have succeeded, up to 20
 Done when   `active`
 Stops when  one of the first 1 fails, or more than 10 % of all
 At worst    38 machines fail before it has stopped

@@ -190,7 +190,7 @@ fn json_file(path: &Path) -> Result<Option<Struct>, Failure> {
 fn parsed<T: serde::de::DeserializeOwned>(path: &Path, bytes: &[u8]) -> Result<T, Failure> {
     let text = bessemer_runtime::text::decode(bytes).map_err(|error| error.to_string());
     text.and_then(|text| input::yaml::parse(&text))
-        .map_err(|reason| Failure::refused(format!("{} is wrong: {reason}", path.display())))
+        .map_err(|reason| Failure::refused(format!("{} is invalid: {reason}", path.display())))
 }
 
 /// Names the files that are not put on the drive.
@@ -288,8 +288,8 @@ mod tests {
         let path = home.path().join("drive.json");
         for (content, said) in [
             (r#"{"user-data": ""}"#, "unknown field `user-data`"),
-            ("7", "is wrong"),
-            ("{", "is wrong"),
+            ("7", "is invalid"),
+            ("{", "is invalid"),
         ] {
             fs::write(&path, content).unwrap();
             let error = from_document(&path).unwrap_err().to_string();

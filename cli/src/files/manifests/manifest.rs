@@ -137,7 +137,7 @@ pub(crate) fn read(files: &[PathBuf]) -> Result<Vec<Manifest>, Failure> {
         documents(&shown, &text, &mut manifests)?;
     }
     if manifests.is_empty() {
-        return Err(Failure::refused("there is no manifest in what was given"));
+        return Err(Failure::refused("the input contains no manifest"));
     }
     Ok(manifests)
 }

@@ -323,7 +323,7 @@ pub(super) fn template(manifest: &Manifest, secrets: &Secrets) -> Result<Claim, 
 
 fn claim(manifest: &Manifest, spec: MachineSpec, secrets: &Secrets) -> Result<Claim, Failure> {
     if cleaned(manifest, &spec.automated_cleaning_mode)? == Some(false) {
-        let reason = "automatedCleaningMode is a host's here: set it there";
+        let reason = "automatedCleaningMode is not supported here; set it on the BareMetalHost";
         return Err(manifest.refused(reason));
     }
     let drive = [&spec.user_data, &spec.network_data, &spec.meta_data];
@@ -376,7 +376,7 @@ fn reach(
             ("redfish", "redfish-virtual-media")
         }
         "redfish-uefihttp" => ("redfish", "http"),
-        _ => return refuse("begins with no protocol that is known"),
+        _ => return refuse("has an unknown protocol"),
     };
     let Ok(url) = Url::parse(&format!("{transport}://{rest}")) else {
         return refuse("is not an address");
@@ -624,7 +624,7 @@ spec:
         };
         let cases = [
             ("{online: true}", "missing field `bmc`"),
-            ("{bmc: {address: 'telnet://a'}}", "`telnet://a` begins with no protocol"),
+            ("{bmc: {address: 'telnet://a'}}", "`telnet://a` has an unknown protocol"),
             ("{bmc: {address: 'ipmi://a', credentialsName: s}}", "secret `s`, which is not among"),
             ("{bmc: {address: 'ipmi://a'}, raid: {}}", "unknown field `raid`"),
             ("{bmc: {address: 'ipmi://a'}, bootMode: bios}", "spec.bootMode `bios` is not one of"),

@@ -153,7 +153,7 @@ impl Wanted {
         if let Some(twice) =
             names.chain(wanted.claims.iter().map(|it| &it.name)).find(|name| !seen.insert(*name))
         {
-            return Err(Failure::refused(format!("`{twice}` is there twice")));
+            return Err(Failure::refused(format!("`{twice}` is defined twice")));
         }
         let mut owners = BTreeMap::new();
         for machine in &wanted.machines {

@@ -53,7 +53,7 @@ impl Checked {
         let name = &self.name;
         if self.image_digest != self.disk_digest {
             return Some(format!(
-                "{name}: the disk is not the image: sha256 {} instead of {}",
+                "{name}: the disk differs from the image: sha256 {} instead of {}",
                 self.disk_digest, self.image_digest
             ));
         }
@@ -111,7 +111,7 @@ fn check(name: String, raw: &Path, disk: &Path) -> io::Result<Checked> {
         checked.table_complaint = wanted
             .iter()
             .find(|partition| !found.contains(partition))
-            .map(|partition| format!("the image's partition `{}` is not in it", partition.name));
+            .map(|partition| format!("the image's partition `{}` is missing", partition.name));
         checked.hostname = Some(hostname(&machine, &found)?);
     }
     Ok(checked)
@@ -228,6 +228,8 @@ mod tests {
         checked.hostname = Some("demo-2".into());
         assert_eq!(checked.complaint().unwrap(), "demo-1: the config drive is that of `demo-2`");
         checked.disk_digest = "b".into();
-        assert!(checked.complaint().unwrap().starts_with("demo-1: the disk is not the image"));
+        assert!(
+            checked.complaint().unwrap().starts_with("demo-1: the disk differs from the image")
+        );
     }
 }

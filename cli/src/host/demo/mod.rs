@@ -207,7 +207,7 @@ impl Demo {
         let sample = tokio::task::spawn_blocking(move || sample::make(&directory))
             .await
             .map_err(|panic| Failure::failed(chain(&panic)))?
-            .map_err(|error| Failure::failed(format!("cannot make an image: {error}")))?;
+            .map_err(|error| Failure::failed(format!("cannot create the sample image: {error}")))?;
         let source = source_url(&sample.qcow2.to_string_lossy())?.unwrap_or_default();
         let spec = ImageSpec { disk_format: "qcow2".to_owned(), ..self.digest.of(source) };
         Ok(Subject { spec, raw: Some(sample.raw) })
@@ -217,9 +217,9 @@ impl Demo {
 /// Creates a symlink to this program under the agent's name.
 fn agent_program(directory: &Path) -> Result<PathBuf, Failure> {
     let program = directory.join(AGENT_PROGRAM);
-    std::env::current_exe()
-        .and_then(|this| std::os::unix::fs::symlink(this, &program))
-        .map_err(|error| Failure::failed(format!("cannot make {}: {error}", program.display())))?;
+    std::env::current_exe().and_then(|this| std::os::unix::fs::symlink(this, &program)).map_err(
+        |error| Failure::failed(format!("cannot create {}: {error}", program.display())),
+    )?;
     Ok(program)
 }
 

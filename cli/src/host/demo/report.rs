@@ -32,7 +32,10 @@ pub(super) fn verdict(checked: &[Checked], image_bytes: u64) -> String {
     let tables = match left_out {
         0 => String::new(),
         bytes => {
-            format!(" but {} of partition tables, where the agent works", quantity::bytes(bytes))
+            format!(
+                " except {} of partition tables, which the agent changes",
+                quantity::bytes(bytes)
+            )
         }
     };
     format!(
@@ -128,8 +131,8 @@ demo-1   1.2s        256 MiB  41 MiB (16%)  22 MiB          identical  of demo-1
         let text = verdict(&[checked("0123456789abcdef01234567"), checked("f")], 256 * MIB);
         assert_eq!(
             text,
-            "1 of 2 disks are the image: all 256 MiB but 33 KiB of partition tables, where the \
-             agent works, sha256 0123456789abcdef"
+            "1 of 2 disks are the image: all 256 MiB except 33 KiB of partition tables, which the \
+             agent changes, sha256 0123456789abcdef"
         );
     }
 }

@@ -56,10 +56,10 @@ fn agree(
     let contradiction = match (listen, members) {
         (Some(listen), _) if kept.first() != Some(&listen) => {
             let first = kept.first().map(ToString::to_string).unwrap_or_default();
-            format!("--listen {listen} is not where its first member listens, which is {first}")
+            format!("--listen {listen} differs from its first member's address, {first}")
         }
         (_, Some(members)) if members != kept.len() => {
-            format!("--members {members} is not how many it has, which is {}", kept.len())
+            format!("--members {members} differs from its member count, {}", kept.len())
         }
         _ => return Ok(()),
     };
@@ -104,7 +104,7 @@ fn ephemeral_ports() -> RangeInclusive<u16> {
 async fn bind_one(address: SocketAddr) -> Result<TcpListener, Failure> {
     TcpListener::bind(address).await.map_err(|error| {
         Failure::refused(format!("cannot listen on {address}: {error}"))
-            .hint("is it running already? --listen and --data choose another place")
+            .hint("is it running already? Use --listen and --data to start another cluster")
     })
 }
 
@@ -168,9 +168,9 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         drop(bind(home.path(), ANY, Some(1)).await.unwrap());
         let error = bind(home.path(), None, Some(3)).await.unwrap_err().to_string();
-        assert!(error.contains("--members 3 is not how many it has, which is 1"), "{error}");
+        assert!(error.contains("--members 3 differs from its member count, 1"), "{error}");
         let error = bind(home.path(), ANY, None).await.unwrap_err().to_string();
-        assert!(error.contains("--listen 127.0.0.1:0 is not where"), "{error}");
+        assert!(error.contains("--listen 127.0.0.1:0 differs from its first"), "{error}");
     }
 
     #[tokio::test]

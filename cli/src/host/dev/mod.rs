@@ -118,7 +118,7 @@ In another terminal:
   bessemer node deploy m1 --image sample.qcow2 --wait
   bessemer node history m1
 
-Ctrl-C stops it; started again, it goes on where it was.
+Ctrl-C stops it; the next start continues with the same data.
 ",
         cluster.api_urls.len(),
         if cluster.api_urls.len() == 1 { "member" } else { "members" },

@@ -38,7 +38,7 @@ impl Pki {
     pub(super) fn make(data_dir: &Path, addresses: &[SocketAddr]) -> Result<Self, Failure> {
         let directory = data_dir.join("pki");
         std::fs::create_dir_all(&directory).map_err(|error| {
-            Failure::refused(format!("cannot make {}: {error}", directory.display()))
+            Failure::refused(format!("cannot create {}: {error}", directory.display()))
         })?;
         let authority = match Authority::open(&directory)? {
             Some(authority) => authority,

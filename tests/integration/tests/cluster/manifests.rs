@@ -138,7 +138,7 @@ async fn apply_deploys_metal3_manifests_idempotently() {
 
     let few = apply(cluster, &file, &["--max-nodes", "4"]).await;
     assert_eq!(few.status.code(), Some(2), "{}", said(&few));
-    assert!(said(&few).contains("5 machines are to be changed"), "{}", said(&few));
+    assert!(said(&few).contains("5 machines would change"), "{}", said(&few));
     let applied = apply(cluster, &file, &["--timeout", "10m"]).await;
     assert!(applied.status.success(), "{}", said(&applied));
 
@@ -171,7 +171,7 @@ async fn apply_deploys_metal3_manifests_idempotently() {
     let before = revision().await;
     let again = apply(cluster, &file, &[]).await;
     assert!(again.status.success(), "{}", said(&again));
-    assert_eq!(said(&again).matches("is as it is to be").count(), 5, "{}", said(&again));
+    assert_eq!(said(&again).matches("is up to date").count(), 5, "{}", said(&again));
     assert_eq!(revision().await, before);
 
     fs::write(&file, manifests.replace("'#cloud-config'", "'#!/bin/sh'")).unwrap();
@@ -180,7 +180,7 @@ async fn apply_deploys_metal3_manifests_idempotently() {
         changed.contains("has pending changes, which need --reinstall: user data\n"),
         "{changed}"
     );
-    assert_eq!(changed.matches("is as it is to be").count(), 4, "{changed}");
+    assert_eq!(changed.matches("is up to date").count(), 4, "{changed}");
     let plan = apply(cluster, &file, &["--dry-run", "-o", "json"]).await;
     let plan: serde_json::Value = serde_json::from_slice(&plan.stdout).unwrap();
     assert_eq!(plan[0]["pending"], serde_json::json!(["user data"]));

@@ -74,7 +74,7 @@ async fn a_member_is_replaced_and_the_leader_killed_under_load() {
         assert!(said(&output).contains("learner"), "{output:?}");
     }
     let promote = ["cluster", "promote", "4", "--wait", "--timeout", "180s"];
-    assert!(said(&cluster.bessemer(&[2], &promote).unwrap()).contains("member 4 votes"));
+    assert!(said(&cluster.bessemer(&[2], &promote).unwrap()).contains("member 4 is a voter"));
     let removed = cluster.bessemer(&[2, 3, 4], &["cluster", "remove", "1"]).unwrap();
     assert!(said(&removed).contains("member 1 was removed"), "{removed:?}");
     let status = cluster.members[0].ended(END_LIMIT).await.unwrap();

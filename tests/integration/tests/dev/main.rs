@@ -185,7 +185,10 @@ async fn command_acts_on_multiple_nodes() {
     assert_eq!(provided.as_array().unwrap().len(), 3);
     assert_eq!(states().await, ["available"; 3]);
     for (line, complaint) in [
-        ("node manage machine-[1-2] --version 4", "--version is of one node, and 2 are meant"),
+        (
+            "node manage machine-[1-2] --version 4",
+            "--version requires a single node, but 2 are selected",
+        ),
         ("node manage machine-[2-1]", "goes backwards"),
         ("node manage --select colour=red", "`colour` is not one of"),
         ("node manage --select state=active", "no node matches --select"),

@@ -41,7 +41,7 @@ impl FromStr for Addresses {
         match last.checked_sub(first) {
             None => Err("is a range that goes backwards".to_owned()),
             Some(more) if more >= COUNT_MAX => {
-                Err(format!("stands for more than {COUNT_MAX} addresses"))
+                Err(format!("expands to more than {COUNT_MAX} addresses"))
             }
             Some(_) => Ok(Self {
                 all: (first..=last).map(|bits| Ipv4Addr::from_bits(bits).to_string()).collect(),

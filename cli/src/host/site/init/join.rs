@@ -54,7 +54,7 @@ impl Ticket {
         if knows_a_host || authority == own.authority()?.fingerprint() {
             return Ok(());
         }
-        Err(Failure::refused("--join is of another site than the one that this host belongs to"))
+        Err(Failure::refused("--join is for another site than the one that this host belongs to"))
     }
 
     pub(super) async fn join(self, address: IpAddr) -> Result<Setup, Failure> {
