@@ -4,6 +4,8 @@
 //! passes. A leader change or a failed member therefore causes a delay and no error. Watches resume
 //! automatically.
 
+#![warn(missing_docs)]
+
 mod console;
 mod endpoints;
 mod error;

@@ -8,7 +8,6 @@ pub const MAX_CHECKSUM_FILE_BYTES: usize = 2 << 20;
 
 /// Why a checksum file gives no digest.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum NoChecksum {
     #[error(
         "the checksum file is {found_bytes} bytes long, the limit is {MAX_CHECKSUM_FILE_BYTES}"

@@ -73,7 +73,6 @@ struct Configuration {
 
 /// An error from parsing or querying a document.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum Refused {
     #[error("its manifest has {found_bytes} bytes, the limit is {MAX_DOCUMENT_BYTES}")]
     TooLarge { found_bytes: usize },

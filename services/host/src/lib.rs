@@ -6,8 +6,6 @@
 //! This crate is internal, and may change in any release; programs should use `bessemer-client`
 //! and `bessemer-proto`.
 
-#![expect(missing_docs, reason = "the items are public only for the `bessemer` command")]
-
 pub mod certificates;
 pub mod checks;
 mod error;

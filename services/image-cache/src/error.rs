@@ -18,7 +18,6 @@ pub(crate) const ERROR_DOMAIN: &str = "bessemer";
 
 /// Why an image cannot be prepared. Nothing of it was published.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum PrepareError {
     #[error("{field} `{value}`: {message}")]
     InvalidField { field: &'static str, value: String, message: String },

@@ -36,7 +36,6 @@ const UNSENT_BYTES: u32 = 256 << 10;
 
 /// An error from starting or running a cache.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum StartError {
     #[error(transparent)]
     Config(#[from] InvalidConfig),

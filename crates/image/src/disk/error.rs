@@ -15,7 +15,6 @@ pub struct DiskError {
 
 /// The cause of a [`DiskError`].
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum DiskFault {
     #[error("has no format signature")]
     NoMark,

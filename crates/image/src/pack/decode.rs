@@ -13,7 +13,6 @@ pub struct ChunkRefused {
 
 /// Why a chunk was refused.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum Refusal {
     #[error("the image has {chunk_count} chunks")]
     NoSuchChunk { chunk_count: u64 },

@@ -103,7 +103,6 @@ impl FromStr for ManifestDigest {
 
 /// An error from parsing a manifest.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum InvalidManifest {
     #[error("manifest has digest {found}, expected {expected}")]
     WrongDigest { found: ManifestDigest, expected: ManifestDigest },

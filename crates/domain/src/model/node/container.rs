@@ -34,7 +34,6 @@ pub struct BootcOptions {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[expect(missing_docs, reason = "the variants are the names of the file systems")]
 pub enum RootFilesystem {
     Ext4,
     Xfs,

@@ -12,7 +12,6 @@ use crate::model::{Rejection, Timestamp};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "each variant's description covers its fields")]
 pub enum SiteCommand {
     /// Sets settings, or with `None` resets them.
     Set { values: BTreeMap<String, Option<String>> },

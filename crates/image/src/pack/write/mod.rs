@@ -54,7 +54,6 @@ pub struct Packed {
 
 /// An error from [`write_pack`]. The partial output must be discarded.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum WritePackError<E: std::error::Error + 'static> {
     #[error("the raw image has {raw_bytes} bytes, the limit is {MAX_RAW_BYTES}")]
     TooLarge { raw_bytes: u64 },
