@@ -83,12 +83,7 @@ class Site:
         return report
 
     def events_of_import(self) -> list[Item]:
-        events: list[Item] = []
-        page: Item = {"revision": 0, "more": True}
-        while page["more"]:
-            page = self.bessemer.call("GET", f"events?after_revision={page['revision']}")
-            events += page["events"]
-        return [event for event in events if event["actor"] == ACTOR]
+        return self.bessemer.events(ACTOR)
 
     def node_names(self) -> set[str]:
         return {node["name"] for node in self.bessemer.items("nodes").values()}

@@ -118,6 +118,15 @@ class Api:
     def node(self, name: str) -> Item:
         return dict(self.call("GET", f"nodes/{name}"))
 
+    def events(self, actor: str) -> list[Item]:
+        """Returns the events of an actor. Only Bessemer has them."""
+        events: list[Item] = []
+        page: Item = {"revision": 0, "more": True}
+        while page["more"]:
+            page = self.call("GET", f"events?after_revision={page['revision']}")
+            events += page["events"]
+        return [event for event in events if event["actor"] == actor]
+
     def move(self, name: str, verb: str, state: str, **arguments: object) -> None:
         """Requests a provision verb, and checks that it ends in `state`."""
         self.call("PUT", f"nodes/{name}/states/provision", {"target": verb, **arguments})
