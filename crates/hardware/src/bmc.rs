@@ -348,6 +348,12 @@ pub trait Bmc: Debug + Send + Sync {
         Box::pin(async { Ok(crate::BootStatus { is_on: self.is_on().await?, stage: None }) })
     }
 
+    /// The operations that the BMC advertises, as in [`crate::redfish::Probe`]. By default, only
+    /// the power state is tried. Read-only.
+    fn operations(&self) -> Outcome<'_, Vec<(&'static str, crate::redfish::Finding)>> {
+        Box::pin(async { self.is_on().await.map(|_| vec![("power", Ok(String::new()))]) })
+    }
+
     /// Whether a virtual drive holds a medium; `None` if the machine boots from none. Read-only.
     fn has_medium(&self) -> Outcome<'_, Option<bool>> {
         Box::pin(std::future::ready(Ok(None)))

@@ -74,7 +74,10 @@ const fn mode_name(mode: BootMode) -> &'static [&'static str] {
 
 /// The resource that takes changes for the next boot, on BMCs that have one beside the system
 /// (DSP0266 9.10).
-async fn settings(service: &Service, system: &Resource) -> Result<Option<Resource>, HardwareError> {
+pub(super) async fn settings(
+    service: &Service,
+    system: &Resource,
+) -> Result<Option<Resource>, HardwareError> {
     let settings = match system.link("/@Redfish.Settings/SettingsObject")? {
         Some(path) => service.find(path).await?,
         None => None,
@@ -142,7 +145,7 @@ fn forms(profile: &Profile, minimal: Value, full: Value) -> Vec<Value> {
 }
 
 /// Sends forms of `Boot` until the BMC accepts one. The error is that of the first.
-async fn patch_first(
+pub(super) async fn patch_first(
     service: &Service,
     place: &Resource,
     forms: &[Value],

@@ -341,7 +341,7 @@ impl Machine {
         self.detach(&system, self.profile(&system).await?, &drives, entitled).await
     }
 
-    async fn detach(
+    pub(super) async fn detach(
         &self,
         system: &Resource,
         profile: &Profile,

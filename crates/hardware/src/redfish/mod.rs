@@ -30,12 +30,14 @@ mod record;
 mod recovery;
 mod registry;
 mod resource;
+mod restore;
 mod reuse;
 mod service;
 mod session;
 mod storage;
 mod system;
 mod task;
+pub mod transcript;
 mod trust;
 mod update;
 mod volumes;
@@ -62,6 +64,7 @@ use media::{Mirror, Next};
 use memory::Memories;
 pub use probe::{Finding, Probe};
 pub(crate) use readings::Readings;
+pub use restore::SavedState;
 use service::Service;
 use session::Sessions;
 
@@ -328,6 +331,10 @@ impl Bmc for Machine {
 
     fn boot_status(&self) -> Outcome<'_, crate::BootStatus> {
         self.read_boot_status().boxed()
+    }
+
+    fn operations(&self) -> Outcome<'_, Vec<(&'static str, Finding)>> {
+        self.probe().map(|probe| Ok(probe?.operations)).boxed()
     }
 
     fn has_medium(&self) -> Outcome<'_, Option<bool>> {

@@ -9,7 +9,7 @@ use super::boot::{self, Source};
 use super::drive::Medium;
 use super::resource::Resource;
 use super::service::unanswered;
-use super::{Machine, ami, dell, firmware, health, inventory, power, update};
+use super::{Machine, ami, dell, firmware, health, inventory, power, transcript, update};
 use crate::profile::Profile;
 use crate::{BootDevice, HardwareError, Interface, NetworkProtocol, Summary};
 
@@ -39,6 +39,12 @@ fn finding(result: Result<String, HardwareError>) -> Finding {
 }
 
 impl Machine {
+    /// The BMC's scheme, host and port.
+    #[must_use]
+    pub const fn origin(&self) -> &reqwest::Url {
+        &self.service.origin
+    }
+
     /// The fingerprint of the BMC's certificate; `None` for plain HTTP, or unless
     /// `redfish_verify_ca` is false. No login is sent.
     ///
@@ -47,10 +53,12 @@ impl Machine {
     pub async fn fingerprint(&self) -> Result<Option<Fingerprint>, HardwareError> {
         let service = &self.service;
         let request = service.request(&Method::GET, &service.root_path);
+        let recorded = transcript::Pending::begin(&Method::GET, &service.root_path, None, "");
         let response =
             service.http.get(format!("{}{}", service.address(), service.root_path)).send().await;
-        let response = response.map_err(|error| unanswered(&request, error))?;
-        Ok(response
+        let response = response.map_err(|error| unanswered(&request, error));
+        recorded.into_iter().for_each(|it| it.finish_unread(response.as_ref()));
+        Ok(response?
             .extensions()
             .get::<TlsInfo>()
             .and_then(TlsInfo::peer_certificate)

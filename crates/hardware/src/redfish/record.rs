@@ -8,7 +8,8 @@ use super::Machine;
 use crate::HardwareError;
 use crate::driver_info::MASK;
 
-/// The parts of the tree that are recorded. Accounts, sessions, certificates and subscriptions are elsewhere.
+/// The parts of the tree that are recorded. Accounts, sessions, certificates and subscriptions
+/// are elsewhere.
 const BRANCHES: [&str; 4] = ["systems", "managers", "chassis", "updateservice"];
 
 /// Parts of paths that are left out: they are large, or may hold secrets.
@@ -57,8 +58,7 @@ impl Machine {
             is_in_branch
                 && (path.ends_with("actioninfo") || !SKIPPED.iter().any(|part| path.contains(part)))
         };
-        let password =
-            service.login.as_ref().map(|login| login.password.as_str()).unwrap_or_default();
+        let password = service.password();
         let (mut tree, mut seen, mut queue) =
             (BTreeMap::new(), BTreeSet::new(), VecDeque::from([service.root_path.clone()]));
         while let Some(path) = queue.pop_front().filter(|_| tree.len() < RESOURCES_MAX) {
@@ -92,7 +92,7 @@ impl Machine {
 }
 
 /// Masks the secrets in a property, and collects its links.
-fn visit(name: &str, value: &mut Value, password: &str, links: &mut Vec<String>) {
+pub(super) fn visit(name: &str, value: &mut Value, password: &str, links: &mut Vec<String>) {
     match value {
         Value::Object(properties) => {
             properties.iter_mut().for_each(|(name, value)| visit(name, value, password, links))

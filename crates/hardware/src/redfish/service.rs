@@ -1,4 +1,4 @@
-//! A BMC's Redfish service over HTTP: requests with a bounded wait and bounded answers.
+//! A BMC's Redfish service over HTTP: requests with a timeout and a bounded response.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -14,14 +14,14 @@ use tokio::time::Instant;
 
 use super::access::{Access, Login};
 use super::answer::{Answer, Request};
-use super::json;
 use super::memory::Memory;
 use super::resource::Resource;
 use super::session::{AUTH_TOKEN, Auth, Sessions};
+use super::{json, transcript};
 use crate::error::NO_ANSWER;
 use crate::{Exchange, FenceCheck, HardwareError, Scope};
 
-/// Largest answer that is read; the largest resources of real BMCs have some hundred kilobytes.
+/// The largest resources of real BMCs have a few hundred kilobytes.
 const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Firmware images have up to some hundred megabytes, and BMCs write them to flash as they arrive.
@@ -33,7 +33,6 @@ const REDIRECTS_MAX: usize = 3;
 /// DSP0266 6.5.
 const ODATA_VERSION: HeaderName = HeaderName::from_static("odata-version");
 
-/// What goes with a request.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Content<'a> {
     pub(super) body: Option<&'a Value>,
@@ -63,7 +62,7 @@ impl std::fmt::Debug for Service {
 }
 
 impl Service {
-    /// `iso` is a URL that will be sent; what it holds of secrets shows in no error either.
+    /// `iso` is a URL that will be sent. Its secrets are masked in errors too.
     pub(super) fn new(
         access: &Access,
         (http, request_timeout): (Client, Duration),
@@ -103,6 +102,11 @@ impl Service {
         self.origin.as_str().trim_end_matches('/').to_owned()
     }
 
+    /// Empty without a login.
+    pub(super) fn password(&self) -> &str {
+        self.login.as_ref().map_or("", |login| &login.password)
+    }
+
     pub(super) fn request(&self, method: &Method, path: &str) -> Request {
         Request {
             address: self.address(),
@@ -111,12 +115,12 @@ impl Service {
         }
     }
 
-    /// Whatever is said of a path.
+    /// Sends a GET, and returns the response whatever its status is.
     pub(super) async fn look_at(&self, path: &str) -> Result<Answer, HardwareError> {
         self.send(Method::GET, path, Content::default(), None).await
     }
 
-    /// A resource that must be there.
+    /// Reads a required resource.
     pub(super) async fn get(&self, path: &str) -> Result<Resource, HardwareError> {
         let answer = self.look_at(path).await?;
         resource(path, answer.accepted()?)
@@ -130,12 +134,12 @@ impl Service {
         }
     }
 
-    /// A resource that need not be there.
+    /// Reads a resource; `None` if it does not exist.
     pub(super) async fn find(&self, path: &str) -> Result<Option<Resource>, HardwareError> {
         self.get_unless(path, &[StatusCode::NOT_FOUND, StatusCode::NOT_IMPLEMENTED]).await
     }
 
-    /// A resource that work can do without. BMCs also withhold those that need a licence.
+    /// As [`Self::find`], but also `None` if the BMC withholds it, as it does without a licence.
     pub(super) async fn optional(&self, path: &str) -> Result<Option<Resource>, HardwareError> {
         let absent = [
             StatusCode::NOT_FOUND,
@@ -166,7 +170,7 @@ impl Service {
         self.send(Method::DELETE, path, Content::default(), Some(entitled)).await
     }
 
-    /// Posts a stream. It cannot be repeated, so the caller should have used the session just before.
+    /// Posts a stream. It cannot be retried, so the session must be known to be valid.
     pub(super) async fn upload(
         &self,
         path: &str,
@@ -178,7 +182,7 @@ impl Service {
         let message = self.message(&request, &Method::POST, path, &self.pass().await?.pass)?;
         let message = message.header(CONTENT_TYPE, content_type).header(CONTENT_LENGTH, size_bytes);
         entitled().await;
-        self.transmit(&Method::POST, path, message.timeout(UPLOAD_TIMEOUT).body(body)).await
+        self.transmit(&Method::POST, path, None, message.timeout(UPLOAD_TIMEOUT).body(body)).await
     }
 
     /// Runs an action.
@@ -192,8 +196,8 @@ impl Service {
         self.send(Method::POST, path, content, Some(entitled)).await
     }
 
-    /// Changes properties of a resource, if it still is what was read (DSP0266 7.1). BMCs differ in the form of ETag that they
-    /// take back; the claim, not the ETag, is what keeps others away, so in the end it may do without.
+    /// Sends a conditional PATCH (DSP0266 7.1). BMCs differ in the form of ETag that they accept.
+    /// The claim already excludes other conductors, so the last attempts are unconditional.
     pub(super) async fn patch(
         &self,
         resource: &Resource,
@@ -217,7 +221,7 @@ impl Service {
         refused.ok_or_else(|| resource.request.failed("no form of ETag was tried", false))
     }
 
-    /// Sends a request with whatever makes us known to the BMC, once more when that has run out.
+    /// Sends an authenticated request, and retries once if the session has expired.
     async fn send(
         &self,
         method: Method,
@@ -244,7 +248,7 @@ impl Service {
                 return Err(self.login_rejection(&answer));
             }
             if !pass.is_old {
-                // The login was taken a moment ago, so it is right; a refusal of the session itself passes.
+                // The login has just been accepted, so this error is transient.
                 let words = "401 Unauthorized, to a session that was just opened";
                 return Err(answer.request.failed(words, true));
             }
@@ -307,7 +311,7 @@ impl Service {
         if let Some(body) = body {
             message = message.header(CONTENT_TYPE, "application/json").body(body.to_string());
         }
-        self.transmit(method, path, message).await
+        self.transmit(method, path, body, message).await
     }
 
     /// Every request passes here.
@@ -315,12 +319,15 @@ impl Service {
         &self,
         method: &Method,
         path: &str,
+        body: Option<&Value>,
         message: RequestBuilder,
     ) -> Result<Answer, HardwareError> {
         let request = self.request(method, path);
         let sent_at = Instant::now();
         self.scope.iter().for_each(|scope| scope.readings.expire());
+        let recorded = transcript::Pending::begin(method, path, body, self.password());
         let answer = Box::pin(receive(request.clone(), message)).await;
+        recorded.into_iter().for_each(|it| it.finish(answer.as_ref()));
         self.invalidate(method, path, answer.as_ref().ok());
         if let Some(scope) = &self.scope {
             let is_success = answer.as_ref().is_ok_and(|it| it.status.is_success());
@@ -378,7 +385,7 @@ async fn receive(request: Request, message: RequestBuilder) -> Result<Answer, Ha
 pub(super) fn resource(path: &str, answer: Answer) -> Result<Resource, HardwareError> {
     let body = match json::parse(&answer.body) {
         Ok(body) if body.is_object() => body,
-        // A web server that is up before the service behind it answers pages.
+        // A web server that is up before its Redfish service responds with HTML.
         parsed => {
             let error = parsed.err().filter(|_| !answer.is_page());
             let reason = error.map(|error| format!(" ({error})")).unwrap_or_default();
@@ -402,7 +409,7 @@ async fn content_of(request: &Request, mut response: Response) -> Result<Vec<u8>
     Ok(content)
 }
 
-/// Texts in the errors of the TLS library, which has no other way to tell them apart here, and their causes.
+/// The causes of TLS errors, by their text: the HTTP client does not expose their types.
 const TLS_FAILURES: [(&[&str], &str); 4] = [
     (
         &["ProtocolVersion", "ServerDoesNotSupportTls12Or13"],
