@@ -36,6 +36,7 @@ pub fn to_proto(state: &State, node: &Node) -> v1::Node {
 pub fn has_same_context(before: &State, after: &State, node: &Node) -> bool {
     before.owner(node) == after.owner(node)
         && before.is_held(node.id) == after.is_held(node.id)
+        && before.is_observe_only(&node.spec) == after.is_observe_only(&node.spec)
         && effects::waiting_on(before, node) == effects::waiting_on(after, node)
 }
 
@@ -92,11 +93,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
     v1::NodeStatus {
         provision_state: node.provision.state.to_string(),
         provision_state_since: Some(time::to_proto(node.provision.since)),
-        target_provision_state: node
-            .provision
-            .target
-            .map(|target| target.to_string())
-            .unwrap_or_default(),
+        target_provision_state: node.provision.target.map(|it| it.to_string()).unwrap_or_default(),
         power_state: power_to_proto(node.power.state).into(),
         target_power_state: power_to_proto(target).into(),
         maintenance: node.maintenance.is_some(),
@@ -113,6 +110,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             .map_or("", Reason::remedy)
             .to_owned(),
         failed: node.has_failed(),
+        observe_only: state.is_observe_only(&node.spec),
         waiting_on: effects::waiting_on(state, node).map(|wait| v1::WaitingOn {
             what: wait.what,
             since: Some(time::to_proto(wait.since)),

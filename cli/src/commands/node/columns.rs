@@ -148,6 +148,7 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("Operation", status.running_operations.join(", ")),
         ("Waiting for", waiting(status)),
         ("Maintenance", status.maintenance_reason.clone()),
+        ("Observe only", if status.observe_only { "yes" } else { "" }.to_owned()),
         ("Conductor", status.conductor.clone()),
         ("Claim", status.claim.as_ref().map(claim).unwrap_or_default()),
         ("Driver", spec.driver.clone()),

@@ -549,6 +549,8 @@ pub enum CommandBody {
     },
     /// Sets the ledger's time back to that of this command, after wrong clocks have advanced it.
     CorrectClock {},
+    /// Returns an `observe_only` node to `enroll`, and forgets its deployment and networks.
+    ResetObservedNode { node: NodeId, expected_version: Option<u64> },
     /// Allocates several nodes, or none.
     AllocateNodes {
         /// The requirements.
@@ -580,6 +582,7 @@ impl CommandBody {
             Self::RecordCheckpoint { .. } => "record_checkpoint",
             Self::ProvideAndDeploy { .. } => "provide_and_deploy",
             Self::ExtendPlan { .. } => "extend_plan",
+            Self::ResetObservedNode { .. } => "reset_observed_node",
             Self::MakeAvailable { .. } => "make_available",
             Self::CreateNode { .. } => "create_node",
             Self::UpdateNode { .. } => "update_node",

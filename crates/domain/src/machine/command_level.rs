@@ -131,6 +131,7 @@ impl CommandBody {
             | Self::RecordImageDigest { .. }
             | Self::ForgetConductor { .. }
             | Self::AnnouncePublishing { .. } => return FeatureLevel::HOLDS_SITE,
+            Self::ResetObservedNode { .. } => return FeatureLevel::OBSERVES_ONLY,
             Self::CorrectClock {} => return FeatureLevel::CORRECTS_CLOCK,
             Self::AllocateNodes { .. }
             | Self::RenewAllocations { .. }

@@ -112,6 +112,9 @@ impl FeatureLevel {
     /// From this level, a rollout has one image for each architecture, however that is known.
     pub const PINS_ARCHITECTURES: Self = Self(7);
 
+    /// From this level, nothing changes the machine of a node that has `observe_only`.
+    pub const OBSERVES_ONLY: Self = Self(7);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

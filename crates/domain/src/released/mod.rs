@@ -1,9 +1,5 @@
 //! The public paths of versions 0.1.0 and 0.2.0. Nothing in the workspace uses them.
-#![expect(
-    missing_docs,
-    clippy::missing_errors_doc,
-    reason = "the items that these stand for have the docs"
-)]
+#![expect(clippy::missing_errors_doc, reason = "the items that these stand for have the docs")]
 
 mod effect;
 mod methods;

@@ -347,3 +347,12 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn observed_node_is_not_allocated() {
+    let mut world = fleet("a");
+    let values = [("observe_only".into(), Some("true".into()))].into();
+    world.expect(CommandBody::ChangeSite { changes: vec![SiteCommand::Set { values }] });
+    assert_eq!(allocate(&mut world, 1, ""), "observe_only leaves 0");
+    assert_eq!(allocate_one(&mut world).unwrap(), "observe_only");
+}

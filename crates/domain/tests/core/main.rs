@@ -33,6 +33,7 @@ mod management;
 mod networks;
 mod node_keys;
 mod node_record;
+mod observe_only;
 mod occupants;
 mod orders;
 mod plans;

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use bessemer_access::Guard;
 
+use bessemer_domain::machine::rules::observe_only;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::process::lease::Leases;
@@ -157,6 +158,8 @@ impl Api {
 
     /// Appends commands as one log entry. Returns the first rejection, or else the last outcome.
     pub(super) async fn commit(&self, commands: Vec<Command>) -> Result<Accepted, Failure> {
+        let level = self.ledger.look(State::feature_level);
+        commands.iter().try_for_each(|it| observe_only::check_level(&it.body, level))?;
         let proposed = self.commits.propose(commands).await;
         let outcomes = proposed.map_err(ledger_error::proposing)?.outcomes;
         let outcome = outcomes.into_iter().reduce(Result::and);

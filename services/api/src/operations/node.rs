@@ -213,6 +213,21 @@ impl Api {
         self.verb("provide_node", requester, request, ProvisionVerb::Provide).await
     }
 
+    pub(crate) async fn reset_observed_node(
+        &self,
+        requester: &Requester,
+        request: v1::NodeVerbRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("reset_observed_node", request)?;
+        let expected_version = expected(request.version);
+        let node = self
+            .mutate(caller, &request.node, Freshness::Any, |_, node| {
+                Ok(CommandBody::ResetObservedNode { node, expected_version })
+            })
+            .await?;
+        self.committed_node(requester, node)
+    }
+
     pub(crate) async fn make_node_available(
         &self,
         requester: &Requester,

@@ -11,8 +11,9 @@ use bessemer_proto::v1::conductor_log_service_client::ConductorLogServiceClient;
 use bessemer_proto::v1::python_agent_relay_service_client::PythonAgentRelayServiceClient;
 use bessemer_proto::v1::{
     CallVendorMethodRequest, ConsoleRequest, ConsoleResponse, DescribeVifResponse,
-    GetNodeHealthRequest, IdentifyRequest, NodeHealth, ProbeBmcRequest, ProbeBmcResponse,
-    ReadLogsRequest, ReadLogsResponse, RelayHeartbeatRequest, RelayInventoryRequest,
+    GetNodeHealthRequest, IdentifyRequest, NodeHealth, NodeProbe, ProbeBmcRequest,
+    ProbeBmcResponse, ProbeObservedNodesRequest, ReadLogsRequest, ReadLogsResponse,
+    RelayHeartbeatRequest, RelayInventoryRequest,
 };
 use bessemer_runtime::chain;
 use bessemer_runtime::tls::Transport;
@@ -122,6 +123,19 @@ pub(crate) async fn health(
     let relay =
         |channel| async move { ConductorBmcServiceClient::new(channel).get_health(request).await };
     call(transport, address, TIMEOUT, relay).await.map_err(|status| unreachable(&status, address))
+}
+
+pub(crate) async fn probe_observed_nodes(
+    transport: &Transport,
+    address: &str,
+) -> Result<Vec<NodeProbe>, Status> {
+    let request = |channel| async move {
+        ConductorBmcServiceClient::new(channel)
+            .max_decoding_message_size(LOG_BYTES_MAX)
+            .probe_observed_nodes(ProbeObservedNodesRequest::default())
+            .await
+    };
+    Ok(call(transport, address, TIMEOUT, request).await?.nodes)
 }
 
 pub(crate) async fn read_logs(

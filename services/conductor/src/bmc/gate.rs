@@ -1,4 +1,4 @@
-//! Orders to a machine's BMC, none of which leaves without the right to give it.
+//! The gate for BMC requests: it checks the claim and the machine's identity before each change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use bessemer_domain::model::node::{BootMode, JsonMap, Node, NodeSpec, StepStatus
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::url_secrets::UrlSecrets;
 use bessemer_domain::queries::network::{check_start, may_start_agent};
+use bessemer_hardware::redfish::Finding;
 use bessemer_hardware::{
     self as hardware, BootDevice, Firmware, FirmwareChange, FirmwareFile, HardwareError,
     HealthReport, Indicator, Scope, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo,
@@ -68,8 +69,8 @@ impl Gate {
     }
 }
 
-/// A machine's BMC under a claim. Every request that changes something waits for the lease; once the claim is another
-/// conductor's it is not sent, also when it is one of several that an order takes.
+/// A machine's BMC under a claim. Each changing request waits for the lease, and is not sent once
+/// the claim is lost, even in the middle of a call.
 pub(crate) struct Bmc<'a> {
     cluster: &'a Cluster,
     node: NodeId,
@@ -224,7 +225,8 @@ impl Bmc<'_> {
         self.interrupting_permit().await
     }
 
-    /// Whether the operator has set the boot order. With virtual media, setting the boot device also attaches and ejects them.
+    /// Whether the operator has set the boot order. With virtual media, setting the boot device
+    /// also attaches and ejects them.
     fn leaves_boot_order(&self) -> bool {
         self.has(|spec| {
             spec.interface("management") == "noop" && !spec.boot_interface().is_virtual_media()
@@ -236,7 +238,8 @@ impl Bmc<'_> {
         self.has(|spec| spec.disable_power_off)
     }
 
-    /// Boots the machine after [`Self::power_off`] or [`Self::shut_down`]: by a reset, if those left it running.
+    /// Boots the machine after [`Self::power_off`] or [`Self::shut_down`]: by a reset, if those
+    /// left it running.
     pub(crate) async fn start(&self, gracefully: bool) -> Result<(), BmcError> {
         if !self.stays_on() || !self.is_running().await? {
             return self.power_on().await;
@@ -249,7 +252,7 @@ impl Bmc<'_> {
         self.machine.bios_registry().await
     }
 
-    /// Whether the machine is on. Changes nothing, so anybody may ask.
+    /// Whether the machine is on. Read-only.
     pub(crate) async fn is_on(&self) -> Result<bool, HardwareError> {
         self.machine.is_on().await
     }
@@ -374,7 +377,6 @@ impl Bmc<'_> {
         Ok(self.machine.inject_nmi(&|| permit.entitled()).await?)
     }
 
-    /// What there is to tell of the machine's firmware. Changes nothing, so anybody may ask.
     pub(crate) async fn firmware(&self) -> Result<Firmware, HardwareError> {
         self.machine.firmware().await
     }
@@ -411,6 +413,10 @@ impl Bmc<'_> {
 
     pub(crate) async fn has_medium(&self) -> Result<Option<bool>, HardwareError> {
         self.machine.has_medium().await
+    }
+
+    pub(super) async fn operations(&self) -> Result<Vec<(&'static str, Finding)>, HardwareError> {
+        self.machine.operations().await
     }
 
     pub(crate) async fn summary(&self) -> Result<Summary, HardwareError> {
@@ -525,16 +531,20 @@ impl Bmc<'_> {
         &self,
         operation: Subscriptions<'_>,
     ) -> Result<serde_json::Value, BmcError> {
+        if !matches!(operation, Subscriptions::List | Subscriptions::Get(_)) {
+            self.cluster.check_controlled(self.node).map_err(BmcError::ObserveOnly)?;
+        }
         self.confirm().await?;
         Ok(self.machine.subscriptions(operation).await?)
     }
 
-    /// Opens the machine's serial console. Changes nothing, so anybody may ask.
+    /// Opens the machine's serial console, which needs no claim.
     pub(crate) async fn serial_console(
         &self,
         take_over: bool,
         is_site_operator: bool,
     ) -> Result<SerialConsole, BmcError> {
+        self.cluster.check_controlled(self.node).map_err(BmcError::ObserveOnly)?;
         self.confirm().await?;
         if is_site_operator {
             Ok(self.machine.operator_console(take_over).await?)

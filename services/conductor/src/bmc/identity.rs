@@ -34,6 +34,8 @@ pub(crate) enum BmcError {
     Duplicate(String),
     #[error("{0}")]
     WrongNetwork(String),
+    #[error(transparent)]
+    ObserveOnly(bessemer_domain::Invalid),
     #[error("the BMC is writing firmware: {0}")]
     Flashing(String),
     #[error("the BMC reports the machine as off, but its agent still answers")]
@@ -92,6 +94,7 @@ impl<'a> Permit<'a> {
         bmc: &dyn Bmc,
         unidentified: Unidentified,
     ) -> Result<Self, BmcError> {
+        cluster.check_controlled(node).map_err(BmcError::ObserveOnly)?;
         cluster.entitled(node, epoch).await;
         let is_confirmed = match confirm_holder(cluster, node, epoch, bmc).await {
             Err(BmcError::Unidentified(_)) if unidentified.accepts(bmc).await? => false,

@@ -8,6 +8,7 @@ pub(crate) mod gate;
 pub(crate) mod hidden;
 pub(crate) mod identity;
 pub(crate) mod management;
+pub(crate) mod observed;
 pub(crate) mod power;
 pub(crate) mod power_sync;
 pub(crate) mod probe;

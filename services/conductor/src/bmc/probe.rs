@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bessemer_domain::model::node::JsonMap;
 use bessemer_hardware::HardwareError;
-use bessemer_hardware::redfish::{Machine, Redfish};
+use bessemer_hardware::redfish::{Finding, Machine, Redfish};
 use bessemer_proto::v1::{BmcOperation, BmcSystem, ProbeBmcRequest, ProbeBmcResponse};
 use bessemer_runtime::chain;
 
@@ -73,12 +73,14 @@ async fn read_operations(machine: &Machine, system: &mut BmcSystem) -> Result<()
     system.architecture = probe.summary.architecture;
     system.bmc = probe.bmc;
     system.profile = probe.profile.to_owned();
-    for (name, finding) in probe.operations {
-        let mut operation = BmcOperation::default();
-        operation.name = name.to_owned();
-        operation.offered = finding.is_ok();
-        operation.detail = finding.unwrap_or_else(|reason| reason);
-        system.operations.push(operation);
-    }
+    system.operations = probe.operations.into_iter().map(operation).collect();
     Ok(())
+}
+
+pub(super) fn operation((name, finding): (&str, Finding)) -> BmcOperation {
+    let mut operation = BmcOperation::default();
+    operation.name = name.to_owned();
+    operation.offered = finding.is_ok();
+    operation.detail = finding.unwrap_or_else(|reason| reason);
+    operation
 }

@@ -10,13 +10,16 @@ use bessemer_proto::v1::{
     CallVendorMethodRequest, CallVendorMethodResponse, GetNodeHealthRequest, IdentifyRequest,
     IdentifyResponse, NodeHealth, ProbeBmcRequest, ProbeBmcResponse,
 };
-use bessemer_proto::v1::{DescribeVifRequest, DescribeVifResponse};
+use bessemer_proto::v1::{
+    DescribeVifRequest, DescribeVifResponse, ProbeObservedNodesRequest, ProbeObservedNodesResponse,
+};
 use bessemer_runtime::chain;
 use bessemer_wire::{Failure, json};
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
 use super::gate::Gate;
+use super::observed::ObservedNodes;
 use super::probe::probe_bmc;
 use crate::bmc::sensors;
 use crate::cluster::epoch::Epoch;
@@ -29,6 +32,7 @@ pub(crate) struct BmcRequests {
     pub(crate) gate: Gate,
     pub(crate) readings: Arc<sensors::Readings>,
     pub(crate) networks: Arc<Services>,
+    pub(crate) observed: ObservedNodes,
     pub(crate) timeouts: Timeouts,
 }
 
@@ -61,6 +65,15 @@ impl ConductorBmcService for BmcRequests {
             Ok(Err(error)) => Err(Status::invalid_argument(chain(&error))),
             Err(error) => Err(Status::internal(error.to_string())),
         }
+    }
+
+    async fn probe_observed_nodes(
+        &self,
+        _request: Request<ProbeObservedNodesRequest>,
+    ) -> Result<Response<ProbeObservedNodesResponse>, Status> {
+        let mut response = ProbeObservedNodesResponse::default();
+        response.nodes = self.observed.probes().await;
+        Ok(Response::new(response))
     }
 
     async fn get_health(

@@ -62,6 +62,11 @@ impl Cluster {
         self.lease.borrow().is_held(Instant::now())
     }
 
+    /// Fails for a node with `observe_only`. Every change to a BMC or a switch passes this check.
+    pub(crate) fn check_controlled(&self, node: NodeId) -> Result<(), bessemer_domain::Invalid> {
+        self.replica.look(|state| state.node(node).map_or(Ok(()), |it| state.check_controlled(it)))
+    }
+
     /// Waits for the lease, and never returns if the claim with `epoch` has ended. Call it right
     /// before each request that changes the machine.
     pub(crate) async fn entitled(&self, node: NodeId, epoch: Epoch) {

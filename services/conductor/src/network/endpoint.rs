@@ -106,6 +106,8 @@ impl InFlight {
             places.push(self.enter(format!("switch {id}"), limit).await);
         }
         call.cluster.entitled(call.node.id, call.epoch).await;
+        let controlled = call.cluster.check_controlled(call.node.id);
+        controlled.map_err(|invalid| NetworkError::Refused(invalid.to_string()))?;
         let sent = tokio::spawn(async move {
             let response = send(service, request).await;
             drop(places);

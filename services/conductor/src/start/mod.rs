@@ -34,6 +34,7 @@ use crate::agent::sessions::Sessions;
 use crate::bmc::consoles::Consoles;
 use crate::bmc::drivers::{HardwareTypes, redfish_timeouts};
 use crate::bmc::gate::Gate;
+use crate::bmc::observed::ObservedNodes;
 use crate::bmc::power::PowerControl;
 use crate::bmc::requests::BmcRequests;
 use crate::bmc::{power_sync, sensors};
@@ -298,7 +299,7 @@ fn assemble(
     let consoles = Consoles::new(gate.clone(), logs.clone());
     handle.spawn(power_sync::run(
         gate.clone(),
-        rejected_logins,
+        Arc::clone(&rejected_logins),
         metrics.clone(),
         config.power_sync,
     ));
@@ -364,6 +365,7 @@ fn assemble(
         logs,
         boots,
         bmc_requests: BmcRequests {
+            observed: ObservedNodes::new(gate.clone(), rejected_logins),
             gate,
             readings,
             networks,

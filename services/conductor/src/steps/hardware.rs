@@ -33,6 +33,7 @@ impl From<BmcError> for AttemptError {
                 Self::Brief(Failure::new(Reason::MachineChanged, message))
             }
             BmcError::WrongNetwork(message) => Failure::new(Reason::NetworkFailed, message).into(),
+            BmcError::ObserveOnly(invalid) => Failure::from(invalid).into(),
             BmcError::Duplicate(message) => Failure::new(Reason::BmcShared, message).into(),
             BmcError::MachineChanged(message) | BmcError::Unidentified(message) => {
                 Failure::new(Reason::MachineChanged, message).into()

@@ -46,6 +46,7 @@ impl Run {
         let Some(known) = self.node() else { return };
         let node = known.id;
         let failure = self.chance(failures).then(|| "the BMC does not respond".to_owned());
+        self.oracle.effect_starts(&known, &effect);
         match effect {
             Effect::Claim => self.report(CommandBody::ClaimNode { node, conductor, incarnation }),
             Effect::Release { epoch } => self.report(CommandBody::ReleaseNode { node, epoch }),

@@ -27,6 +27,9 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
             node::create(state, *node, name.as_ref(), spec, ports)
         }
         Body::MakeAvailable { node } => node::make_available(known(state, *node)?),
+        Body::ResetObservedNode { node, expected_version } => {
+            super::observe_only::reset(state, versioned(state, *node, *expected_version)?)
+        }
         Body::UpdateNode { node, expected_version, changes } => {
             node::update(state, versioned(state, *node, *expected_version)?, changes, terms)
         }

@@ -24,6 +24,7 @@ mod management;
 pub(crate) mod network;
 mod node;
 mod observation;
+mod observe_only;
 mod occupant;
 pub(crate) mod operation;
 mod owners_ramdisk;
@@ -60,6 +61,7 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     if state.feature_level < FeatureLevel::BINDS_ORDERS {
         return Ok(events);
     }
+    observe_only::check(state, command.body.order(), &events)?;
     terms::check_allocation(state, terms, &events)?;
     network::check_edits(state, &events)?;
     network::complete_plans(state, &mut events);

@@ -133,6 +133,7 @@ pub(super) fn sync(
     }
     let force = force
         && !state.is_held(node.id)
+        && !state.is_observe_only(&node.spec)
         && !state.parts(node.id).is_power_from_backup
         && state.duplicate(node.id).is_none();
     let mut events = Vec::new();

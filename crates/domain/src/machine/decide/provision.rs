@@ -144,6 +144,7 @@ pub(super) fn check_turn(
     verb: Verb,
     spec: &DeploymentSpec,
 ) -> Result<(), Rejection> {
+    state.check_controlled(node)?;
     after(node, verb)?;
     if verb == Verb::Rebuild {
         refuse_protected(node, verb.as_str())?;

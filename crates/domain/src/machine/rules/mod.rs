@@ -12,6 +12,7 @@ pub(crate) mod holder;
 pub mod identity;
 mod inheritance;
 pub mod network;
+pub mod observe_only;
 pub mod power;
 pub(crate) mod previewed_work;
 pub mod rollout;

@@ -17,28 +17,14 @@ impl State {
     }
 
     pub(crate) fn meets(&self, requirement: &Requirement, node: &Node) -> bool {
-        let actual = self.values_of(&requirement.key, node);
-        let holds = match (&requirement.key, &requirement.values[..]) {
-            (NodeKey::Extra(path), []) => find(&node.spec.extra, path).is_some(),
-            (NodeKey::Field(_), []) => !actual.is_empty(),
-            (_, wanted) => actual.iter().any(|it| wanted.iter().any(|wanted| wanted == it)),
-        };
-        holds != requirement.is_negated
+        requirement.holds(&node.spec.extra, |field| self.values_of_field(field, node))
     }
 
     /// The node's values for a key. Only traits, and lists in `extra`, have several. An empty text
     /// is no value.
     #[must_use]
     pub fn values_of<'a>(&self, key: &NodeKey, node: &'a Node) -> Vec<Cow<'a, str>> {
-        let mut values = match key {
-            NodeKey::Field(field) => self.values_of_field(*field, node),
-            NodeKey::Extra(path) => match find(&node.spec.extra, path) {
-                Some(Value::Array(items)) => items.iter().filter_map(scalar).collect(),
-                value => value.and_then(scalar).into_iter().collect(),
-            },
-        };
-        values.retain(|it| !it.is_empty());
-        values
+        values_of(key, &node.spec.extra, |field| self.values_of_field(field, node))
     }
 
     fn values_of_field<'a>(&self, field: Field, node: &'a Node) -> Vec<Cow<'a, str>> {
@@ -66,10 +52,44 @@ impl State {
             Field::Protected => flag(spec.protected.is_some()),
             Field::Retired => flag(spec.retired.is_some()),
             Field::Allocated => flag(node.allocation.is_some()),
+            Field::ObserveOnly => flag(self.is_observe_only(spec)),
             Field::Failed => flag(node.has_failed()),
         };
         vec![text.into()]
     }
+}
+
+impl Requirement {
+    /// Whether it holds for a node with this `extra` and these fields.
+    pub fn holds<'a>(
+        &self,
+        extra: &'a JsonMap,
+        field: impl FnOnce(Field) -> Vec<Cow<'a, str>>,
+    ) -> bool {
+        let actual = values_of(&self.key, extra, field);
+        let holds = match (&self.key, &self.values[..]) {
+            (NodeKey::Extra(path), []) => find(extra, path).is_some(),
+            (NodeKey::Field(_), []) => !actual.is_empty(),
+            (_, wanted) => actual.iter().any(|it| wanted.iter().any(|wanted| wanted == it)),
+        };
+        holds != self.is_negated
+    }
+}
+
+fn values_of<'a>(
+    key: &NodeKey,
+    extra: &'a JsonMap,
+    field: impl FnOnce(Field) -> Vec<Cow<'a, str>>,
+) -> Vec<Cow<'a, str>> {
+    let mut values = match key {
+        NodeKey::Field(name) => field(*name),
+        NodeKey::Extra(path) => match find(extra, path) {
+            Some(Value::Array(items)) => items.iter().filter_map(scalar).collect(),
+            value => value.and_then(scalar).into_iter().collect(),
+        },
+    };
+    values.retain(|it| !it.is_empty());
+    values
 }
 
 fn find<'a>(map: &'a JsonMap, path: &str) -> Option<&'a Value> {

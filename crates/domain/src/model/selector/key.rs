@@ -66,13 +66,19 @@ fields! {
     Retired = "retired",
     Allocated = "allocated",
     Failed = "failed",
+    ObserveOnly = "observe_only",
 }
 
 impl Field {
     pub(super) const fn is_boolean(self) -> bool {
         matches!(
             self,
-            Self::Maintenance | Self::Protected | Self::Retired | Self::Allocated | Self::Failed
+            Self::Maintenance
+                | Self::Protected
+                | Self::Retired
+                | Self::Allocated
+                | Self::Failed
+                | Self::ObserveOnly
         )
     }
 

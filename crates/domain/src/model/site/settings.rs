@@ -178,6 +178,8 @@ settings! {
     TRANSFER_TIMEOUT<u64>: "agent.transfer_timeout_seconds" = "600", Kind::Number(1, 86_400);
     /// Whether serial consoles are recorded while an agent or installer runs.
     RECORD_CONSOLES<bool>: "record_consoles" = "false", Kind::Boolean;
+    /// Whether nodes without `driver_info.observe_only` are only read, and refuse orders.
+    OBSERVE_ONLY<bool>: "observe_only" = "false", Kind::Boolean;
     /// Whether a flapping BMC's reading is recorded only once it is stable.
     DAMP_FLAPPING<bool>: "damp_flapping_bmcs" = "false", Kind::Boolean;
     /// Whether allocations skip the nodes whose BMC last reported critical health.
@@ -261,7 +263,8 @@ settings! {
 }
 
 /// The settings that services below feature level 7 would ignore.
-pub const NEEDING_LEVEL_7: [&str; 9] = [
+pub const NEEDING_LEVEL_7: [&str; 10] = [
+    OBSERVE_ONLY.name,
     EXCLUDE_CRITICAL.name,
     BOOT_SECONDS.name,
     TRANSFER_TIMEOUT.name,

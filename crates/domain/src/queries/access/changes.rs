@@ -15,9 +15,14 @@ use crate::model::node::{
 
 const NEEDS_ALL_NODES: &str = "that requires access to all nodes";
 
-/// The keys of `driver_info` that select the site's keys, files or cleaning.
-const SITE_KEYS: [&str; 4] =
-    ["ansible_key_file", "cleaning_runbook", "directory", "fail_on_binding_failure"];
+/// The keys of `driver_info` that select the site's keys, files, cleaning or control.
+const SITE_KEYS: [&str; 5] = [
+    "ansible_key_file",
+    "cleaning_runbook",
+    "directory",
+    "fail_on_binding_failure",
+    "observe_only",
+];
 
 /// Refuses a command that a caller with this project may not give.
 ///

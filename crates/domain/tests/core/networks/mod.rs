@@ -386,3 +386,20 @@ fn former_idle_vlan_is_reserved_while_a_node_is_on_it() {
     run_deploy(&mut world);
     assert_eq!(reason(&world), "NETWORK_OF_ANOTHER");
 }
+
+#[test]
+fn observed_node_has_its_ports_moved_only_after_the_takeover() {
+    let observe = |world: &mut World, is_on: bool| {
+        let key = "observe_only".to_owned();
+        world.update(FieldChange::DriverInfoKey(key, Some(is_on.into()))).unwrap();
+    };
+    let mut world = available();
+    run(&mut world, ProvisionVerb::Manage);
+    observe(&mut world, true);
+    let adopt_and_edit = |world: &mut World| {
+        run(world, ProvisionVerb::Adopt(Box::new(deployment())));
+        set_vlan(world, 101).unwrap();
+    };
+    assert_eq!(moves(&mut world, adopt_and_edit), []);
+    assert_eq!(moves(&mut world, |world| observe(world, false)), [Network::Tenant]);
+}

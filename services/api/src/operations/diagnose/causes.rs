@@ -61,7 +61,7 @@ fn problem(status: &NodeStatus) -> Option<(String, &str)> {
 }
 
 /// The part of an error that tells it from others with the same reason.
-fn cause_in(error: &str) -> &str {
+pub(super) fn cause_in(error: &str) -> &str {
     // A later failure, such as that of the power-off, is not the cause.
     let error = error.split("; then: ").next().unwrap_or(error);
     let after = |mark| error.split_once(mark).map(|it| it.1);
@@ -94,7 +94,7 @@ pub(crate) fn pattern(cause: &str, label: &str) -> String {
 }
 
 /// Errors end with their innermost cause, so the middle is left out.
-fn shortened(cause: &str) -> String {
+pub(super) fn shortened(cause: &str) -> String {
     if cause.len() <= CAUSE_CHARS_MAX {
         return cause.to_owned();
     }

@@ -36,8 +36,11 @@ pub(super) fn findings(state: &State) -> Vec<Finding> {
             ),
         }
     });
-    let unplaced: BTreeSet<_> =
-        state.nodes().filter(|node| is_unplaced(state, node)).map(Node::label).collect();
+    let unplaced: BTreeSet<_> = state
+        .nodes()
+        .filter(|node| is_unplaced(state, node) && !state.is_observe_only(&node.spec))
+        .map(Node::label)
+        .collect();
     let unplaced = (!unplaced.is_empty()).then(|| Finding {
         severity: Severity::Warning,
         about: ABOUT,

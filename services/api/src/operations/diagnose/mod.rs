@@ -7,12 +7,14 @@ mod events;
 mod examine;
 mod isolation;
 mod keys;
+mod observed;
 mod settings;
 mod site;
 
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
+use bessemer_domain::State;
 use bessemer_domain::model::site::HostState;
 use bessemer_proto::v1;
 use bessemer_secrets::{KeyRing, unusable_keys};
@@ -23,7 +25,7 @@ use self::examine::{ExaminedMember, Finding, MemberReport, Observations, Severit
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
 use crate::operations::site::inventory::Inventory;
-use crate::upstream::members;
+use crate::upstream::{conductors, members};
 
 impl Api {
     pub(crate) async fn get_diagnosis(
@@ -41,13 +43,14 @@ impl Api {
             return Ok(diagnosis);
         }
         let members = join_all(members.into_iter().map(|it| self.see_member(requester, it)));
-        let (mut members, versions, images, mut hosts, wrong_clocks, inventory) = tokio::join!(
+        let (mut members, versions, images, mut hosts, wrong_clocks, inventory, probes) = tokio::join!(
             members,
             self.versions(),
             self.count_images(),
             self.hosts(),
             self.wrong_clocks(),
-            Inventory::collect(&caches, None)
+            Inventory::collect(&caches, None),
+            self.probe_observed_nodes(&state)
         );
         // A busy cluster, or one in an election, gets the whole time of a read.
         let most_answer = members.iter().filter(|it| it.said.is_ok()).count() * 2 > members.len();
@@ -79,6 +82,11 @@ impl Api {
             [clocks::findings(&seen, &state, &wrong_clocks), examine(&seen)].concat();
         findings.retain(|it| problems.is_empty() || it.about != "cleaning");
         findings.extend(if sees_all { isolation::findings(&state) } else { Vec::new() });
+        findings.extend(if sees_all {
+            observed::findings(&seen.nodes, &probes)
+        } else {
+            Vec::new()
+        });
         findings.extend([problems, site.findings(), keys::findings(&seen)].concat());
         if !has_quorum {
             findings.iter_mut().for_each(Finding::mark_stale);
@@ -121,6 +129,15 @@ impl Api {
             Err(error) => Err(error.message().to_owned()),
         };
         ExaminedMember { member, said }
+    }
+
+    /// Omits the nodes of conductors that do not respond.
+    async fn probe_observed_nodes(&self, state: &State) -> Vec<v1::NodeProbe> {
+        let is_needed = state.nodes().any(|it| state.is_observe_only(&it.spec));
+        let online = state.conductors().filter(|it| is_needed && it.online);
+        let calls = online
+            .map(|it| conductors::probe_observed_nodes(&self.transport, &it.registration.address));
+        join_all(calls).await.into_iter().flatten().flatten().collect()
     }
 
     /// The number of distinct images, or the errors if no cache responds.

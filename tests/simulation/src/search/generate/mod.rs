@@ -69,6 +69,7 @@ generators! {
     UpdateNode: 70 => nodes::update;
     DeleteNode: 4 => nodes::delete;
     MakeAvailable: 5 => nodes::make_available;
+    ResetObservedNode: 2 => nodes::reset_observed;
     SetMaintenance: 25 => nodes::set_maintenance;
     AcceptMachine: 5 => nodes::accept_machine;
     AttachVif: 12 => nodes::attach_vif;

@@ -105,6 +105,9 @@ fn field_change(run: &mut Run) -> FieldChange {
         10 | 11 => property("skip_block_devices", json!([{ hint: value }])),
         12 => property("erase_minimum_level", "purge".into()),
         13 => driver_info("fast_track", true.into()),
+        15 if run.state.feature_level() >= FeatureLevel::OBSERVES_ONLY => {
+            FieldChange::DriverInfoKey("observe_only".to_owned(), Some(is_set.into()))
+        }
         14 | 15 => driver_info("redfish_password", run.uuid().to_string().into()),
         16 => {
             FieldChange::DriverInfoKey("redfish_address".to_owned(), Some(address(run, 40).into()))
@@ -154,6 +157,21 @@ pub(super) fn make_available(run: &mut Run) {
         delete(run);
     }
     run.request(CommandBody::MakeAvailable { node: run.node_id() });
+}
+
+/// Spares deployed nodes, because the model has no import that would adopt their systems again.
+pub(super) fn reset_observed(run: &mut Run) {
+    let Some(node) = run.node().filter(|it| it.deployment.is_none()).map(|it| it.id) else {
+        return;
+    };
+    if run.state.feature_level() < FeatureLevel::OBSERVES_ONLY {
+        return;
+    }
+    for is_observed in [true, false] {
+        let key = FieldChange::DriverInfoKey("observe_only".to_owned(), Some(is_observed.into()));
+        run.request(CommandBody::UpdateNode { node, expected_version: None, changes: vec![key] });
+        run.request(CommandBody::ResetObservedNode { node, expected_version: None });
+    }
 }
 
 pub(super) fn set_maintenance(run: &mut Run) {

@@ -18,6 +18,7 @@ use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, Node, PlanKind, ProvisionState, Step, Trigger,
 };
 use bessemer_domain::model::order::Part;
+use bessemer_domain::queries::effects::Effect;
 use bessemer_domain::{CommandBody, Event, FeatureLevel, SealedEvent, State, Subject};
 
 use self::inheritance::Inheritance;
@@ -65,6 +66,19 @@ impl Oracle {
     pub(super) fn judge_order(&mut self, verdict: Verdict) {
         if let Some(violation) = verdict.err().filter(|_| self.level >= self.orders_level) {
             self.fail(violation);
+        }
+    }
+
+    /// A conductor is about to work on the node.
+    pub(super) fn effect_starts(&mut self, node: &Node, effect: &Effect) {
+        let only_reads = matches!(
+            effect,
+            Effect::Claim
+                | Effect::Release { .. }
+                | Effect::RunStep { step: Step::VerifyPower | Step::InspectOutOfBand, .. }
+        );
+        if node.spec.driver_info.get("observe_only").is_some_and(|it| it == true) {
+            self.require(only_reads, "observed_nodes_are_only_read", node, &format!("{effect:?}"));
         }
     }
 

@@ -26,6 +26,7 @@ pub(super) enum Condition<'a> {
     NoHold,
     Cleaned,
     NoDuplicate,
+    Controlled,
     Healthy,
 }
 
@@ -66,7 +67,7 @@ impl<'a> Search<'a> {
             Condition::Cleaned,
         ];
         if state.feature_level >= FeatureLevel::ALLOCATES_GROUPS {
-            current.push(Condition::NoDuplicate);
+            current.extend([Condition::NoDuplicate, Condition::Controlled]);
         }
         if state.site.override_of(EXCLUDE_CRITICAL) == Some(true) {
             current.push(Condition::Healthy);
@@ -150,6 +151,7 @@ impl<'a> Search<'a> {
             Condition::NoHold => !state.is_held(node.id),
             Condition::Cleaned => !state.is_uncleaned_for(node, &spec.owner),
             Condition::NoDuplicate => state.duplicate(node.id).is_none(),
+            Condition::Controlled => !state.is_observe_only(&node.spec),
             Condition::Healthy => node.machine.health != Some(MachineHealth::Critical),
         }
     }
@@ -177,6 +179,7 @@ impl<'a> Search<'a> {
             }
             Condition::Cleaned => ("cleaned", "be cleaned since its last tenant".into()),
             Condition::NoDuplicate => ("duplicate", "not be a duplicate of another".into()),
+            Condition::Controlled => ("observe_only", "not be observe_only".into()),
             Condition::Healthy => {
                 ("health", format!("not report critical health (`{EXCLUDE_CRITICAL}`)"))
             }

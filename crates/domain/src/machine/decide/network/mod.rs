@@ -22,7 +22,7 @@ pub(super) use self::vif::{attach, detach};
 pub(crate) fn complete_plans(state: &State, events: &mut [(Subject, Event)]) {
     for (subject, event) in events {
         if let (Subject::Node(id), Event::PlanStarted { plan }) = (subject, event)
-            && let Some(node) = state.node(*id)
+            && let Some(node) = state.node(*id).filter(|it| !state.is_observe_only(&it.spec))
         {
             add_network_steps(state, node, plan);
         }
@@ -165,6 +165,7 @@ fn update_usage(state: &State, node: &Node, backend: Backend) -> Option<Event> {
 /// the network or puts a tenant on its own, so it never needs to stop the machine.
 fn correct(state: &State, command: CommandId, node: &Node, has_request: bool) -> Option<Event> {
     let backend = node.spec.network_backend().filter(|_| node.current_step().is_none())?;
+    state.check_controlled(node).ok()?;
     let attachment = state.attachment(node.id);
     let Some(network) = resting_network(state, node, has_request) else {
         return update_usage(state, node, backend);

@@ -1,0 +1,150 @@
+//! Nodes whose machines another system controls.
+
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::machine::rules::observe_only::{KEY, check_level};
+use bessemer_domain::model::ids::{ConductorId, Incarnation};
+use bessemer_domain::model::node::{
+    BootOnce, FieldChange, ManagementChange, PowerState, PowerTarget, ProvisionState, Step,
+};
+use bessemer_domain::model::site::SiteCommand;
+use bessemer_domain::{CommandBody, FeatureLevel, Outcome};
+use serde_json::Value;
+use uuid::Uuid;
+
+use crate::management::set_management;
+use crate::world::{World, deployment, node_id};
+
+fn key(value: impl Into<Value>) -> FieldChange {
+    FieldChange::DriverInfoKey(KEY.to_owned(), Some(value.into()))
+}
+
+fn current(mut world: World) -> World {
+    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::OBSERVES_ONLY });
+    world
+}
+
+fn observed(world: World) -> World {
+    let mut world = current(world);
+    world.update(key(true)).unwrap();
+    world
+}
+
+fn observe_site(world: &mut World) -> Outcome {
+    let values = [(KEY.to_owned(), Some("true".to_owned()))].into();
+    world.send(CommandBody::ChangeSite { changes: vec![SiteCommand::Set { values }] })
+}
+
+fn power(world: &mut World, target: PowerTarget) -> Outcome {
+    world.send(CommandBody::SetPower {
+        node: node_id(),
+        expected_version: None,
+        target,
+        limit_seconds: None,
+        boot_device: None,
+    })
+}
+
+#[track_caller]
+fn assert_refused(outcome: Outcome, part: &str) {
+    let message = outcome.unwrap_err().to_string();
+    assert!(message.contains(KEY) && message.contains(part), "{message}");
+}
+
+#[test]
+fn orders_are_refused_by_name_until_the_takeover() {
+    let mut world = observed(World::active(deployment()));
+    let rescue = ProvisionVerb::Rescue { password_hash: "$6$a$b".to_owned() };
+    for verb in [ProvisionVerb::Undeploy, ProvisionVerb::Rebuild(None), rescue] {
+        assert_refused(world.verb(verb), "--take-over");
+    }
+    for target in [PowerTarget::On, PowerTarget::Off, PowerTarget::SoftReboot, PowerTarget::Nmi] {
+        assert_refused(power(&mut world, target), "");
+    }
+    assert_refused(set_management(&mut world, ManagementChange::SecureBoot(true)), "");
+    let device: BootOnce = "network".parse().unwrap();
+    assert_refused(world.update(FieldChange::BootDevice(Some(device))), "");
+    assert_eq!(world.effect_of("c1", 1), None);
+
+    world.update(key(false)).unwrap();
+    world.verb(ProvisionVerb::Undeploy).unwrap();
+}
+
+#[test]
+fn verification_and_adoption_work_but_nothing_that_boots() {
+    let mut world = observed(World::new());
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.settle();
+    let clean = ProvisionVerb::Clean(vec![Step::EraseDevices]);
+    for verb in [ProvisionVerb::Inspect, ProvisionVerb::Provide, clean] {
+        assert_refused(world.verb(verb), "");
+    }
+    world.verb(ProvisionVerb::Adopt(Box::new(deployment()))).unwrap();
+    world.settle();
+    assert_eq!(world.node().provision.state, ProvisionState::Active);
+}
+
+#[test]
+fn forced_power_sync_only_records() {
+    let mut world = observed(World::active(deployment()));
+    world.expect(CommandBody::SyncPower {
+        node: node_id(),
+        version: world.node().version,
+        conductor: ConductorId::try_new("c1").unwrap(),
+        incarnation: Incarnation::new(Uuid::from_u128(1)),
+        seen: Ok(PowerState::Off),
+        force: true,
+    });
+    assert_eq!(world.node().power.state, Some(PowerState::Off));
+    assert_eq!(world.effect_of("c1", 1), None);
+}
+
+#[test]
+fn node_key_overrides_the_site_setting() {
+    let mut world = current(World::available());
+    observe_site(&mut world).unwrap();
+    assert_refused(world.verb(ProvisionVerb::Deploy(Box::new(deployment()))), "");
+    world.update(key("False")).unwrap();
+    world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+}
+
+#[test]
+fn observation_starts_only_at_rest() {
+    let mut world = current(World::deploying(deployment()));
+    assert_refused(world.update(key(true)), "an operation runs");
+    assert_refused(observe_site(&mut world), "an operation runs");
+    world.settle();
+    power(&mut world, PowerTarget::Off).unwrap();
+    assert_refused(world.update(key(true)), "is pending");
+    world.settle();
+    world.update(key(true)).unwrap();
+}
+
+#[test]
+fn observation_ends_only_by_an_explicit_false() {
+    let mut world = observed(World::available());
+    assert_refused(world.update(FieldChange::DriverInfo(Default::default())), "cannot be removed");
+    assert_refused(world.update(key(Value::Null)), "cannot be removed");
+    for wrong in ["", "maybe"] {
+        assert_refused(world.update(key(wrong)), "must be true or false");
+    }
+}
+
+#[test]
+fn key_is_refused_while_a_conductor_may_ignore_it() {
+    let changes = vec![key(true)];
+    let body = CommandBody::UpdateNode { node: node_id(), expected_version: None, changes };
+    assert!(check_level(&body, FeatureLevel(6)).unwrap_err().to_string().contains("upgraded"));
+    assert_eq!(check_level(&body, FeatureLevel::OBSERVES_ONLY), Ok(()));
+}
+
+#[test]
+fn reset_forgets_the_deployment_of_an_observed_node_only() {
+    let reset = || CommandBody::ResetObservedNode { node: node_id(), expected_version: None };
+    let mut world = current(World::active(deployment()));
+    assert_refused(world.send(reset()), "can be reset only");
+    world.update(key(true)).unwrap();
+    world.expect(reset());
+    assert_eq!(world.node().provision.state, ProvisionState::Enroll);
+    assert!(world.state.system(world.node()).is_none());
+    assert_eq!(world.effect_of("c1", 1), None);
+}
