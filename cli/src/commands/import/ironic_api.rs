@@ -1,4 +1,4 @@
-//! Reads Ironic's REST API.
+//! A client of Ironic's REST API.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,8 +6,8 @@ use std::time::Duration;
 use bessemer_runtime::proxy::Proxy;
 use bessemer_runtime::{chain, http_client, tls};
 use reqwest::redirect::Policy;
-use reqwest::{Client, ClientBuilder, StatusCode};
-use serde_json::Value;
+use reqwest::{Client, ClientBuilder, Method, RequestBuilder, StatusCode};
+use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::failure::Failure;
@@ -158,13 +158,26 @@ impl Ironic {
         .await
     }
 
-    async fn get(&self, path: &str) -> Result<Value, Failure> {
-        let failed = |reason: &dyn std::fmt::Display| {
-            Failure::failed(format!("cannot read {path} from Ironic: {reason}"))
+    /// Stops Ironic's power sync for a node, and keeps it from being scheduled.
+    pub(super) async fn set_maintenance(&self, node: &str, reason: &str) -> Result<(), String> {
+        let request = self
+            .request(Method::PUT, &format!("/v1/nodes/{node}/maintenance"))
+            .header("content-type", "application/json")
+            .body(json!({ "reason": reason }).to_string());
+        let cause = match request.send().await.map(|it| it.status()) {
+            Ok(status) if status.is_success() => return Ok(()),
+            Ok(StatusCode::CONFLICT) => "a conductor has locked it".to_owned(),
+            Ok(StatusCode::FORBIDDEN) => "the login may only read".to_owned(),
+            Ok(status) => status.to_string(),
+            Err(error) => chain(&error.without_url()),
         };
+        Err(format!("cannot put it into maintenance in Ironic: {cause}"))
+    }
+
+    fn request(&self, method: Method, path: &str) -> RequestBuilder {
         let mut request = self
             .http
-            .get(format!("{}{path}", self.base))
+            .request(method, format!("{}{path}", self.base))
             .header("x-openstack-ironic-api-version", format!("1.{}", self.version));
         if let Some((user, password)) = &self.login {
             request = request.basic_auth(user, Some(password));
@@ -172,6 +185,14 @@ impl Ironic {
         if let Some(token) = &self.token {
             request = request.header("x-auth-token", token);
         }
+        request
+    }
+
+    async fn get(&self, path: &str) -> Result<Value, Failure> {
+        let failed = |reason: &dyn std::fmt::Display| {
+            Failure::failed(format!("cannot read {path} from Ironic: {reason}"))
+        };
+        let request = self.request(Method::GET, path);
         let response =
             request.send().await.map_err(|error| failed(&chain(&error.without_url())))?;
         match response.status() {

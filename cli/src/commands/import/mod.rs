@@ -1,8 +1,10 @@
-//! Brings nodes and settings over from other systems.
+//! Imports nodes and settings from other systems.
 
 mod ironic;
 mod ironic_api;
 mod networks;
+mod selection;
+mod takeover;
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +16,8 @@ use crate::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ImportCommand {
-    /// Copy Ironic's nodes and what belongs to them, with their UUIDs. Only reads from Ironic and from BMCs. Safe to repeat
+    /// Copy Ironic's nodes and their resources, with their UUIDs. Only reads from BMCs, and changes
+    /// nothing in Ironic without --take-over
     Ironic(Box<ironic::Import>),
     /// Print the settings of an ironic.conf as TOML, and list those that have no counterpart
     IronicConfig {

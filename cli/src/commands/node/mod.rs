@@ -20,7 +20,7 @@ mod power;
 pub(crate) mod preview;
 mod provision;
 pub(crate) mod query;
-mod range;
+pub(crate) mod range;
 mod raw_digest;
 mod rescue;
 pub(crate) mod selection;

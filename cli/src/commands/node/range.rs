@@ -60,7 +60,7 @@ impl NodeRange {
     }
 
     /// The names, in order.
-    pub(super) fn names(&self) -> Vec<String> {
+    pub(crate) fn names(&self) -> Vec<String> {
         let mut names = vec![String::new()];
         for (before, numbers) in &self.groups {
             let endings = numbers.iter().flat_map(|(range, width)| {

@@ -1,16 +1,22 @@
-//! `import ironic`: copies what Ironic has, and brings each node to its state without an order to its BMC.
+//! `import ironic`: copies Ironic's resources, and gives each node its state without changing its
+//! machine.
 
-use std::collections::BTreeSet;
+mod control;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use bessemer_client::{Error, Goal};
+use bessemer_domain::FeatureLevel;
+use bessemer_domain::machine::rules::observe_only;
 use bessemer_proto::v1;
 use bessemer_wire::mask::MASK;
 use futures::{StreamExt, stream};
 use serde_json::{Map, Value};
 
 use super::ironic_api::Source;
-use super::networks;
+use super::selection::Selection;
+use super::{networks, takeover};
 use crate::commands::node::wait::{POLL_INTERVAL, follow};
 use crate::commands::node::{label, state};
 use crate::failure::Failure;
@@ -54,6 +60,16 @@ pub(crate) struct Import {
     /// The secrets that Ironic masks: a YAML or JSON map from a node's name or UUID, or "*", to a password or to keys of driver_info
     #[arg(long, value_name = "FILE")]
     passwords: Option<PathBuf>,
+    #[command(flatten)]
+    selection: Selection,
+    /// Leave the machines to Ironic: the new nodes refuse orders, and no change reaches their BMCs
+    /// or switches. A map in --passwords can name a read-only BMC account
+    #[arg(long)]
+    observe_only: bool,
+    /// Put the selected nodes into maintenance in Ironic, copy their current state, and control
+    /// them from now on
+    #[arg(long, requires = "selection", conflicts_with = "observe_only")]
+    take_over: bool,
     /// List what would be created and what does not carry over, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -65,21 +81,37 @@ type Outcome = Result<bool, String>;
 struct Run<'a> {
     session: &'a Session,
     dry_run: bool,
+    observe_only: bool,
+    take_over: bool,
+    /// The observed nodes whose records a takeover replaces, by id.
+    replaced: BTreeMap<String, v1::Node>,
     passwords: Map<String, Value>,
     settings: Vec<v1::SiteSetting>,
     skipped: std::cell::Cell<usize>,
 }
 
-fn text(item: &Value, field: &str) -> String {
+pub(super) fn text(item: &Value, field: &str) -> String {
     item[field].as_str().unwrap_or_default().to_owned()
 }
 
-fn has_mask(value: &Value) -> bool {
+pub(super) fn has_mask(value: &Value) -> bool {
     value.to_string().contains(MASK)
 }
 
+fn is_observed(node: &v1::Node) -> bool {
+    node.status.as_ref().is_some_and(|it| it.observe_only)
+}
+
 impl Import {
-    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+    async fn prepare<'a>(&self, session: &'a Session) -> Result<Run<'a>, Failure> {
+        // An older member would store the key, and ignore it.
+        if (self.observe_only || self.take_over)
+            && session.client.get_status(v1::GetStatusRequest {}).await?.feature_level
+                < FeatureLevel::OBSERVES_ONLY.0
+        {
+            let message = "--observe-only and --take-over need all members and conductors upgraded";
+            return Err(Failure::refused(message));
+        }
         let passwords = self.passwords.as_ref().map(|path| {
             let parsed = input::file_or_stdin(path, input::MANIFEST_BYTES_MAX)
                 .map_err(|error| error.to_string())
@@ -88,9 +120,12 @@ impl Import {
                 Failure::refused(format!("--passwords {}: {reason}", path.display()))
             })
         });
-        let run = Run {
+        Ok(Run {
             session,
             dry_run: self.dry_run,
+            observe_only: self.observe_only,
+            take_over: self.take_over,
+            replaced: BTreeMap::new(),
             passwords: passwords.transpose()?.unwrap_or_default(),
             settings: session
                 .client
@@ -98,21 +133,41 @@ impl Import {
                 .await?
                 .values,
             skipped: 0.into(),
-        };
+        })
+    }
+
+    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let mut run = self.prepare(session).await?;
         let ironic = self.source.connect().await?;
-        let mut nodes = ironic.nodes().await?;
+        let all = ironic.nodes().await?;
+        let mut excluded: BTreeSet<_> = all.iter().map(|it| text(it, "uuid")).collect();
+        let mut nodes = Box::pin(run.admit(&ironic, self.selection.apply(all)?)).await?;
         nodes.sort_by_key(|node| node["parent_node"].is_string());
-        let chassis = ironic.list("chassis/detail", "chassis", 1).await?;
-        let portgroups = ironic.list("portgroups/detail", "portgroups", 23).await?;
-        let ports = ironic.list("ports/detail", "ports", 1).await?;
-        let allocations = ironic.list("allocations", "allocations", 52).await?;
+        let ids: BTreeSet<_> = nodes.iter().map(|it| text(it, "uuid")).collect();
+        excluded.retain(|id| !ids.contains(id));
+        let is_partial = self.selection.is_given();
+        let list_of_nodes = async |path: &str, key: &str, since| {
+            let mut items = ironic.list(path, key, since).await?;
+            items.retain(|item| {
+                let node = text(item, "node_uuid");
+                ids.contains(&node) || !(is_partial || excluded.contains(&node))
+            });
+            Ok::<_, Failure>(items)
+        };
+        let mut chassis = ironic.list("chassis/detail", "chassis", 1).await?;
+        chassis.retain(|it| {
+            !is_partial || nodes.iter().any(|node| node["chassis_uuid"] == it["uuid"])
+        });
+        let portgroups = list_of_nodes("portgroups/detail", "portgroups", 23).await?;
+        let ports = list_of_nodes("ports/detail", "ports", 1).await?;
+        let allocations = list_of_nodes("allocations", "allocations", 52).await?;
         let templates = ironic.list("deploy_templates?detail=true", "deploy_templates", 55).await?;
         let runbooks = ironic.list("runbooks?detail=true", "runbooks", 92).await?;
         for (path, key, kind) in [
             ("volume/connectors", "connectors", "volume connector"),
             ("volume/targets", "targets", "volume target"),
         ] {
-            for item in ironic.list(path, key, 32).await? {
+            for item in list_of_nodes(path, key, 32).await? {
                 run.lost(kind, &item, "create it with `bessemer volume`")?;
             }
         }
@@ -131,11 +186,16 @@ impl Import {
                 run.report(&kind.replace('_', " "), item, run.template(kind, item).await)?;
             }
         }
+        let nodes = Box::pin(run.reset_replaced(nodes, &ports)).await?;
         Box::pin(run.nodes(
             &nodes,
             [("port group", &portgroups), ("port", &ports), ("allocation", &allocations)],
         ))
         .await?;
+        if self.observe_only && !self.dry_run {
+            // Starts the probes, so that `doctor` has their results sooner.
+            session.client.get_diagnosis(v1::GetDiagnosisRequest::default()).await.ok();
+        }
         match run.skipped.get() {
             0 => Ok(()),
             count => Err(Failure::failed(format!("{count} items were skipped"))
@@ -152,6 +212,7 @@ impl Run<'_> {
             let mut lost = Vec::new();
             match Box::pin(self.node(item, &mut lost)).await {
                 Ok(is_new) => copied.push((item, is_new)),
+                skipped if self.take_over => Box::pin(self.finish_takeover(item, skipped)).await?,
                 skipped => self.report("node", item, skipped)?,
             }
             lost.iter().try_for_each(|what| self.lost("node", item, what))?;
@@ -167,10 +228,11 @@ impl Run<'_> {
                         continue;
                     }
                     node if !ids.contains(&node) => Err("its node is skipped".to_owned()),
-                    node => self
-                        .part_of_node(kind, item, node.clone())
-                        .await
-                        .inspect_err(|_| incomplete.extend([node])),
+                    node => match self.part_of_node(kind, item, node.clone()).await {
+                        Ok(false) => Box::pin(self.refresh(kind, item)).await.map(|()| false),
+                        outcome => outcome,
+                    }
+                    .inspect_err(|_| incomplete.extend([node])),
                 };
                 if outcome == Ok(true) && !is_empty(&item["candidate_nodes"]) {
                     self.lost(kind, item, "candidate_nodes")?;
@@ -196,6 +258,9 @@ impl Run<'_> {
                     .await
                     .map_err(|failure| failure.message().to_owned())
             };
+            if self.take_over {
+                return Box::pin(self.finish_takeover(item, outcome)).await;
+            }
             self.report("node", item, outcome.map(|has_moved| has_moved || is_new))
         };
         stream::iter(copied)
@@ -357,6 +422,16 @@ impl Run<'_> {
         if let Ok(node) = get().await {
             return self.correct_passwords(item, &node).await.map(|()| false);
         }
+        let request = self.request(item, lost)?;
+        Box::pin(self.ensure(get(), client.create_node(request))).await
+    }
+
+    fn request(
+        &self,
+        item: &Value,
+        lost: &mut Vec<String>,
+    ) -> Result<v1::CreateNodeRequest, String> {
+        let id = text(item, "uuid");
         let state = text(item, "provision_state");
         if !["enroll", "manageable", "available", "active"].contains(&state.as_str()) {
             return Err(format!(
@@ -370,7 +445,12 @@ impl Run<'_> {
         let network = text(item, "network_interface");
         let network = networks::interface(&network, &self.settings, lost)?;
         let mut item = item.clone();
+        let replaced = self.replaced.get(&id).and_then(|it| it.spec.as_ref());
+        replaced.into_iter().for_each(|own| takeover::keep_settings(&mut item, own));
         self.unmask(&mut item)?;
+        if self.observe_only || self.take_over {
+            item["driver_info"][observe_only::KEY] = true.into();
+        }
         item["network_interface"] = Value::Null;
         if let Some(info) = item["instance_info"].as_object_mut() {
             lost.extend(
@@ -393,13 +473,12 @@ impl Run<'_> {
             ..node::spec(&item, lost)?
         };
         spec.interfaces.insert("network".to_owned(), network.to_owned());
-        let request = v1::CreateNodeRequest {
-            id: id.clone(),
+        Ok(v1::CreateNodeRequest {
+            id,
             name: text(&item, "name"),
             spec: Some(spec),
             ..Default::default()
-        };
-        Box::pin(self.ensure(get(), client.create_node(request))).await
+        })
     }
 
     /// Gives a node whose verification has failed the secrets of this run.
@@ -418,7 +497,7 @@ impl Run<'_> {
             .as_object()
             .into_iter()
             .flatten()
-            .filter(|(_, value)| has_mask(value));
+            .filter(|(key, value)| has_mask(value) || self.may_replace_user(key));
         let update_mask = Some(prost_types::FieldMask {
             paths: masked.map(|(key, _)| format!("spec.driver_info.{key}")).collect(),
         });
@@ -431,11 +510,29 @@ impl Run<'_> {
         self.session.client.update_node(request).await.map(drop).map_err(|error| error.to_string())
     }
 
+    fn may_replace_user(&self, key: &str) -> bool {
+        let is_site_observed =
+            self.settings.iter().any(|it| it.key == observe_only::KEY && it.value == "true");
+        (self.observe_only || self.take_over || is_site_observed) && key.ends_with("_username")
+    }
+
     fn unmask(&self, node: &mut Value) -> Result<(), String> {
         let given: Vec<_> = [text(node, "uuid"), text(node, "name"), "*".to_owned()]
             .iter()
             .filter_map(|key| self.passwords.get(key))
             .collect();
+        if let Some(level) = given.iter().find_map(|entry| entry.get(takeover::PRIVILEGE_LEVEL))
+            && node["driver"] == "ipmi"
+            && self.may_replace_user("ipmi_username")
+        {
+            node["driver_info"][takeover::PRIVILEGE_LEVEL] = level.clone();
+        }
+        for (key, value) in node["driver_info"].as_object_mut().into_iter().flatten() {
+            let name = given.iter().find_map(|entry| entry.get(key));
+            if let Some(name) = name.filter(|_| self.may_replace_user(key)) {
+                value.clone_from(name);
+            }
+        }
         for (key, value) in node["driver_info"]
             .as_object_mut()
             .into_iter()
@@ -476,9 +573,17 @@ impl Run<'_> {
         let version = node.version;
         let is_unfinished = state(&node) == "enroll"
             || (target == "active" && ["manageable", "adopt failed"].contains(&state(&node)));
+        if is_observed(&node) && !is_unfinished && state(&node) != target {
+            self.lost(
+                "node",
+                item,
+                &format!("its new state `{target}`, which --take-over copies"),
+            )?;
+            return Ok(false);
+        }
         if state(&node) == "available" && target != "available" {
             return Err(Failure::failed(format!(
-                "it is `{target}` in Ironic by now, and `available` here; delete it here and repeat"
+                "it is `{target}` in Ironic by now, and `available` here; set driver_info.observe_only=true here, and repeat with --take-over"
             )));
         }
         if !is_unfinished && state(&node) == target {
@@ -515,7 +620,7 @@ impl Run<'_> {
         Ok(node.version != version)
     }
 
-    /// Records what runs on the machine as far as `instance_info` tells, so that a rebuild or a reboot does the same.
+    /// Records the deployment that `instance_info` describes, for later rebuilds and reboots.
     async fn adopt(&self, item: &Value, node: &v1::Node) -> Result<v1::Node, Failure> {
         let info = |key: &str| {
             Some(text(&item["instance_info"], key))
@@ -571,7 +676,7 @@ impl Run<'_> {
         }
     }
 
-    /// Sets what would have refused the verbs before, or what only their states allow.
+    /// Sets the flags that would have blocked the earlier verbs, or that need the final state.
     async fn copy_flags(&self, item: &Value) -> Result<v1::Node, Failure> {
         let (client, id) = (&self.session.client, text(item, "uuid"));
         let mut node =

@@ -1,0 +1,203 @@
+//! Moves the control of nodes from Ironic to this site.
+//!
+//! Ironic may have deployed or moved an observed node since its import. So the node is put into
+//! maintenance there, and its record here is reset and copied again before it may be changed.
+
+use bessemer_client::{Client, Error};
+use bessemer_domain::machine::rules::observe_only;
+use bessemer_domain::model::node::HardwareType;
+use bessemer_proto::{message, v1};
+use prost_types::{FieldMask, Timestamp};
+use serde_json::{Map, Value, json};
+
+use super::ironic::{has_mask, text};
+use crate::arguments::to_struct;
+use crate::files::inventory::node::{OPTIONAL, SAME};
+use crate::output::json;
+
+/// The maintenance reason in Ironic, by which later imports recognize the node.
+pub(super) const REASON: &str = "taken over by Bessemer";
+
+/// The endings of the keys of `driver_info` that say which BMC, and with which login.
+const IRONICS_KEYS: [&str; 6] =
+    ["_address", "_port", "_priv_level", "_system_id", "_username", "_password"];
+
+/// Belongs to the login: a read-only IPMI account needs a lower one.
+pub(super) const PRIVILEGE_LEVEL: &str = "ipmi_priv_level";
+
+pub(super) fn is_marked(item: &Value) -> bool {
+    item["maintenance"] == true && text(item, "maintenance_reason").starts_with(REASON)
+}
+
+/// The reason to set in Ironic. It includes an operator's own, which [`unmark`] recovers.
+pub(super) fn reason_for(item: &Value) -> String {
+    if item["maintenance"] == true {
+        format!("{REASON}; before: {}", text(item, "maintenance_reason"))
+    } else {
+        REASON.to_owned()
+    }
+}
+
+/// Gives the item the maintenance that it had before the takeover.
+pub(super) fn unmark(item: &mut Value) {
+    let reason = text(item, "maintenance_reason");
+    let own = reason.strip_prefix(REASON).and_then(|it| it.strip_prefix("; before:"));
+    item["maintenance"] = own.is_some().into();
+    item["maintenance_reason"] = own.map(str::trim).into();
+}
+
+/// Adds the node's own protection, retirement and maintenance to Ironic's item.
+pub(super) fn keep_flags(item: &mut Value, node: &v1::Node) {
+    let spec = node.spec.clone().unwrap_or_default();
+    let status = node.status.clone().unwrap_or_default();
+    for (flag, is_set, reason) in [
+        ("protected", spec.protected && item["provision_state"] == "active", spec.protected_reason),
+        ("retired", spec.retired && item["provision_state"] != "available", spec.retired_reason),
+        ("maintenance", status.maintenance && status.fault.is_empty(), status.maintenance_reason),
+    ] {
+        if is_set && item[flag] != true {
+            item[flag] = true.into();
+            item[format!("{flag}_reason")] = reason.into();
+        }
+    }
+}
+
+pub(super) fn check_at_rest(item: &Value) -> Result<(), String> {
+    if item["fault"] == "power failure" {
+        return Err("Ironic cannot reach its BMC, and would end the maintenance once it can".into());
+    }
+    if item["target_power_state"].is_string() {
+        return Err("Ironic is changing its power state".into());
+    }
+    Ok(())
+}
+
+/// Tries the login with which the node will be controlled, as far as that needs no node.
+pub(super) async fn check_login(client: &Client, spec: v1::NodeSpec) -> Result<(), String> {
+    if !HardwareType::named(&spec.driver).is_some_and(HardwareType::is_redfish) {
+        return Ok(());
+    }
+    let request = message!(v1::ProbeBmcRequest {
+        driver_info: spec.driver_info,
+        conductor_group: spec.conductor_group,
+        read_systems: true,
+    });
+    let error = client.probe_bmc(request).await.map_err(|it| it.to_string())?.error;
+    if error.is_empty() { Ok(()) } else { Err(error) }
+}
+
+/// Adds the settings that were made here while the node was observed to Ironic's item.
+pub(super) fn keep_settings(item: &mut Value, own: &v1::NodeSpec) {
+    let object =
+        |it: &Option<_>| bessemer_wire::json::from_proto("", it.as_ref()).unwrap_or_default();
+    let mut driver_info = object(&own.driver_info);
+    driver_info.remove(PRIVILEGE_LEVEL);
+    for (key, value) in item["driver_info"].as_object().into_iter().flatten() {
+        let is_masked = driver_info.get(key).is_some_and(has_mask);
+        if is_masked || IRONICS_KEYS.iter().any(|it| key.ends_with(it)) {
+            driver_info.insert(key.clone(), value.clone());
+        }
+    }
+    item["driver_info"] = driver_info.into();
+    for (field, own) in [("properties", &own.properties), ("extra", &own.extra)] {
+        for (key, value) in object(own).into_iter().filter(|(_, it)| !has_mask(it)) {
+            match (&mut item[field][&key], value) {
+                (Value::Array(all), Value::Array(mut own)) if key == "skip_block_devices" => {
+                    own.retain(|it| !all.contains(it));
+                    all.extend(own);
+                }
+                (unset @ Value::Null, value) => *unset = value,
+                _ => {}
+            }
+        }
+    }
+    if own.automated_clean == Some(false) || item["automated_clean"].is_null() {
+        item["automated_clean"] = own.automated_clean.into();
+    }
+    let all = json(own);
+    for field in ["conductor_group", "boot_interface"] {
+        item[field] = all[field].clone();
+    }
+    if !object(&own.network_data).is_empty() {
+        item["network_data"] = object(&own.network_data).into();
+    }
+    for (kind, name) in own.interfaces.iter().filter(|(kind, _)| *kind != "network") {
+        item[format!("{kind}_interface")] = json!(name);
+    }
+}
+
+/// Refuses to replace a deployment that was made here with Ironic's older record.
+pub(super) fn check_current(item: &Value, node: &v1::Node) -> Result<(), String> {
+    let deployment = node.status.as_ref().and_then(|it| it.deployment.as_ref());
+    let Some(deployed) = deployment.and_then(|it| it.requested_at) else { return Ok(()) };
+    let changed = text(item, "provision_updated_at").parse::<Timestamp>().unwrap_or_default();
+    if item["provision_state"] == "active" || changed.seconds >= deployed.seconds {
+        return Ok(());
+    }
+    Err(format!(
+        "it was deployed here after it became `{}` in Ironic; adopt it there, or keep it here with \
+         driver_info.observe_only=false",
+        text(item, "provision_state")
+    ))
+}
+
+/// Returns an observed node to `enroll`, with the name and spec of `wanted`.
+pub(super) async fn reset(
+    client: &Client,
+    item: &Value,
+    wanted: v1::CreateNodeRequest,
+) -> Result<(), Error> {
+    let id = &wanted.id;
+    update(client, id, &["protected", "retired"], v1::NodeSpec::default()).await?;
+    client.reset_observed_node(message!(v1::NodeVerbRequest { node: id.clone() })).await?;
+    let request = message!(v1::SetNodeMaintenanceRequest { node: id.clone() });
+    let allocation =
+        client.set_node_maintenance(request).await?.status.unwrap_or_default().allocation_id;
+    if !allocation.is_empty() && item["instance_uuid"] != *allocation {
+        client.delete_allocation(message!(v1::DeleteAllocationRequest { allocation })).await?;
+    }
+    let spec = wanted.spec.unwrap_or_default();
+    // A change of project clears `instance_info`, so it comes first.
+    update(client, id, &["owner", "lessee"], spec.clone()).await?;
+    let others = ["driver", "interfaces", "chassis_id", "parent_node"];
+    update(client, id, &[&SAME[..], &OPTIONAL, &others].concat(), spec).await?;
+    let update_mask = Some(FieldMask { paths: vec!["name".to_owned()] });
+    let request =
+        message!(v1::UpdateNodeRequest { node: id.clone(), name: wanted.name, update_mask });
+    client.update_node(request).await.map(drop)
+}
+
+/// Deletes the node's ports that Ironic no longer has. A new port may need one's address.
+pub(super) async fn delete_other_ports(
+    client: &Client,
+    id: &str,
+    ports: &[Value],
+) -> Result<(), Error> {
+    let request = message!(v1::ListPortsRequest { node: id.to_owned() });
+    for port in client.list_ports(request).await?.ports {
+        let port = port.metadata.unwrap_or_default().id;
+        if !ports.iter().any(|it| it["uuid"] == *port) {
+            client.delete_port(message!(v1::DeletePortRequest { port })).await?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn end_observation(client: &Client, id: &str) -> Result<(), Error> {
+    let info = Map::from_iter([(observe_only::KEY.to_owned(), false.into())]);
+    let spec = message!(v1::NodeSpec { driver_info: Some(to_struct(&info)) });
+    update(client, id, &[&format!("driver_info.{}", observe_only::KEY)], spec).await
+}
+
+async fn update(
+    client: &Client,
+    id: &str,
+    fields: &[&str],
+    spec: v1::NodeSpec,
+) -> Result<(), Error> {
+    let update_mask =
+        Some(FieldMask { paths: fields.iter().map(|it| format!("spec.{it}")).collect() });
+    let request =
+        message!(v1::UpdateNodeRequest { node: id.to_owned(), spec: Some(spec), update_mask });
+    client.update_node(request).await.map(drop)
+}
