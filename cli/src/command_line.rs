@@ -31,6 +31,7 @@ use crate::files::context::{self, Context, ContextCommand};
 use crate::host::demo::Demo;
 use crate::host::dev::Dev;
 use crate::host::pki::PkiCommand;
+use crate::host::qualify::Qualify;
 use crate::output::{Format, print};
 use crate::session::{Credentials, Session};
 
@@ -110,6 +111,8 @@ enum Command {
     /// Query BMCs directly from this computer.
     #[command(subcommand)]
     Bmc(BmcCommand),
+    /// Test one server in steps, and report what works. Needs no site. By default it only reads.
+    Qualify(Box<Qualify>),
     /// Manage ports (network interfaces).
     #[command(subcommand)]
     Port(PortCommand),
@@ -198,6 +201,7 @@ impl CommandLine {
                 let session = command.needs_cluster().then(session).transpose()?;
                 Box::pin(command.run(session.as_ref(), self.global.output)).await
             }
+            Command::Qualify(qualify) => Box::pin(qualify.run(self.global.output)).await,
             Command::Port(command) => command.run(&session()?).await,
             Command::Portgroup(command) => command.run(&session()?).await,
             Command::Volume(command) => command.run(&session()?).await,

@@ -51,7 +51,7 @@ pub(crate) struct ProbeArguments {
     conductor_group: Option<String>,
 }
 
-fn failure(error: HardwareError) -> Failure {
+pub(crate) fn failure(error: HardwareError) -> Failure {
     match error {
         HardwareError::Bmc { .. } => Failure::failed(chain(&error)),
         _ => Failure::refused(chain(&error)),

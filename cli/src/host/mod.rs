@@ -4,4 +4,6 @@ pub(crate) mod demo;
 pub(crate) mod dev;
 pub(crate) mod machines;
 pub(crate) mod pki;
+pub(crate) mod qualify;
+mod ramdisk;
 pub(crate) mod site;

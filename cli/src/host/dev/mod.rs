@@ -2,7 +2,7 @@
 
 mod addresses;
 mod cluster;
-mod pki;
+pub(super) mod pki;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

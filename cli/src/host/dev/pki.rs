@@ -27,7 +27,7 @@ pub(crate) struct Pki {
     /// The administrator's token, for the dashboard.
     secret_file: PathBuf,
     /// The keys that seal node secrets.
-    pub(super) secret_keys_file: PathBuf,
+    pub(crate) secret_keys_file: PathBuf,
     /// The members' token file, with the hash of the administrator's token.
     pub(super) token_file: PathBuf,
 }
@@ -35,7 +35,7 @@ pub(crate) struct Pki {
 impl Pki {
     /// Loads or creates the authority, and issues the administrator's credentials. Service
     /// certificates cover loopback and `addresses`.
-    pub(super) fn make(data_dir: &Path, addresses: &[SocketAddr]) -> Result<Self, Failure> {
+    pub(crate) fn make(data_dir: &Path, addresses: &[SocketAddr]) -> Result<Self, Failure> {
         let directory = data_dir.join("pki");
         std::fs::create_dir_all(&directory).map_err(|error| {
             Failure::refused(format!("cannot create {}: {error}", directory.display()))
@@ -76,12 +76,12 @@ impl Pki {
     }
 
     /// Issues a service's certificate, and returns its TLS configuration.
-    pub(super) fn service(&self, role: Role, name: &str) -> Result<tls::Config, Failure> {
+    pub(crate) fn service(&self, role: Role, name: &str) -> Result<tls::Config, Failure> {
         self.issue(role, name, &self.hosts)
     }
 
     /// The administrator's client transport.
-    pub(super) fn transport(&self) -> Result<Transport, Failure> {
+    pub(crate) fn transport(&self) -> Result<Transport, Failure> {
         self.admin.client(None).map_err(|error| Failure::failed(error.to_string()))
     }
 

@@ -392,6 +392,9 @@ def imports(lab: Lab) -> None:
     for address, user in ((CLOSED_PORT, "root"), (bmc, "unknown"), (bmc, "root")):
         login = f"{address} --username {user} --password-file password"
         case(f"bmc probe {login}")
+        if lab.has("qualify"):
+            case(f"qualify {login}")
+            case(f"qualify {login} --erase OTHER")
         case(f"node enroll {login} --name enrolled --yes", "enrolled")
     lab.write("ironic.conf", "[conductor]\nautomated_clean = true\n")
     case("import ironic-config ironic.conf")

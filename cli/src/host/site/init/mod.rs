@@ -23,6 +23,7 @@ use bessemer_proto::v1::ListMembersRequest;
 use super::{configs, context, ready};
 use crate::commands::cluster::recover::accepts_connections;
 use crate::failure::Failure;
+use crate::host::ramdisk;
 use crate::output::print;
 
 const CONFIGS: [&str; 3] = ["api.toml", "conductor.toml", "image-cache.toml"];
@@ -97,7 +98,7 @@ impl Init {
         let dirs = &self.dirs;
         let existing = self.check()?;
         let settings = self.settings()?;
-        let ramdisk_dir = self.ramdisk_dir()?;
+        let ramdisk_dir = ramdisk::find(self.ramdisk_dir.as_deref())?;
         for dir in [dirs.etc(), dirs.var().join("dnsmasq")] {
             std::fs::create_dir_all(&dir).map_err(|it| {
                 Failure::from(Error::file("create", &dir)(it)).hint("run it as root, or give --dir")
@@ -226,19 +227,6 @@ impl Init {
                 .hint("apt-get install nats-server"));
         }
         Ok(values)
-    }
-
-    fn ramdisk_dir(&self) -> Result<Option<PathBuf>, Failure> {
-        let usable =
-            |dir: &Path| dir.canonicalize().ok().filter(|dir| dir.join("initramfs.zst").is_file());
-        match &self.ramdisk_dir {
-            Some(dir) => usable(dir).map(Some).ok_or_else(|| {
-                Failure::refused(format!("--ramdisk-dir {} holds no deploy ramdisk", dir.display()))
-            }),
-            None => Ok(std::env::current_exe()
-                .ok()
-                .and_then(|program| usable(&program.parent()?.join("../share/bessemer/ramdisk")))),
-        }
     }
 
     async fn found_or_join(&self) -> Result<Setup, Failure> {
