@@ -26,7 +26,7 @@ use tokio::sync::mpsc;
 
 pub use fault::{Mishap, Mishaps, refusal};
 pub use firmware::BIOS;
-pub use recorded::{Behaviour, Quirk, Recorded, Tree, target};
+pub use recorded::{Archive, Behaviour, Quirk, Recorded, Tree, target};
 pub use service::{Boot, Service, Switched};
 pub use shape::{CD, SYSTEM, Shape, drive};
 

@@ -19,6 +19,20 @@ impl Recorded {
         }
     }
 
+    /// The target and the duration of the override that the next boot would follow.
+    #[must_use]
+    pub fn boot_override(&self) -> Option<[String; 2]> {
+        if let Some(is_once) = self.first_boot_cd {
+            return Some(
+                ["VCD-DVD", if is_once { "Once" } else { "Continuous" }].map(str::to_owned),
+            );
+        }
+        let boot = &self.tree.get(&self.boot_settings())["Boot"];
+        let target = boot[OVERRIDE[0]].as_str().filter(|it| *it != "None")?;
+        let duration = boot[OVERRIDE[1]].as_str().filter(|it| *it != "Disabled")?;
+        Some([target, duration].map(str::to_owned))
+    }
+
     pub(super) fn patch_boot(&mut self, path: &str, boot: &Value) -> Handled {
         if key(path) != key(&self.boot_settings()) {
             return Ok(not_allowed());

@@ -1,5 +1,7 @@
-//! A BMC that serves a recorded tree, enforces the rules that the tree advertises, and behaves as its vendor documents.
+//! A BMC that serves a recorded tree, enforces the rules that the tree advertises, and behaves as
+//! its vendor documents.
 
+mod archive;
 mod behaviour;
 mod firmware;
 mod machine;
@@ -15,6 +17,7 @@ use serde_json::{Value, json};
 
 use super::fault::refusal;
 use super::service::{Boot, Reply, merge};
+pub use archive::Archive;
 pub use behaviour::{Behaviour, Quirk};
 use tree::key;
 pub use tree::{Tree, target};
@@ -30,7 +33,7 @@ type Handled = Result<Reply, String>;
 pub struct Recorded {
     /// Its resources.
     pub tree: Tree,
-    /// What it does beyond them.
+    /// The vendor's behaviours that the tree does not show.
     pub behaviours: BTreeSet<Behaviour>,
     /// Its further behaviours.
     pub quirks: BTreeSet<Quirk>,

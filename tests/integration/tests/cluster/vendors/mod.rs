@@ -1,18 +1,20 @@
 //! The conformance suite for BMCs: every operation, through a cluster, against recorded trees.
 //!
-//! `BESSEMER_BMC_TREES` names folders of recordings, separated by colons.
+//! `BESSEMER_BMC_TREES` names folders of recordings and of archives of `qualify`, separated by
+//! colons.
 //! `example.json` is an invented tree for the tests that need only one.
 
 mod features;
 mod ignored;
 mod operations;
+mod qualify;
 mod quirks;
 mod variants;
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use bessemer_testkit::redfish::{Recorded, Tree};
+use bessemer_testkit::redfish::{Archive, Recorded, Tree};
 use bessemer_testkit::{free_port, with_partition_table};
 use futures::{StreamExt, stream};
 
@@ -75,6 +77,30 @@ fn example() -> Tree {
     Tree::parse(include_bytes!("example.json")).unwrap()
 }
 
+/// The files in the folders with this suffix, by their names without it.
+fn recordings(suffix: &str) -> Vec<(String, PathBuf)> {
+    let folders = std::env::var("BESSEMER_BMC_TREES")
+        .expect("BESSEMER_BMC_TREES names a folder of recordings");
+    let named =
+        |path: PathBuf| Some((path.file_name()?.to_str()?.strip_suffix(suffix)?.into(), path));
+    let entries = std::env::split_paths(&folders).flat_map(|it| fs::read_dir(it).unwrap());
+    let mut files: Vec<_> = entries.filter_map(|entry| named(entry.unwrap().path())).collect();
+    files.sort();
+    files
+}
+
+fn recorded_bmcs() -> Vec<(String, Recorded)> {
+    let mut bmcs = Vec::new();
+    for (name, file) in recordings(".json") {
+        bmcs.extend(variants::of(&name, &Tree::parse(&fs::read(file).unwrap()).unwrap()));
+    }
+    for (name, file) in recordings(".tar.gz") {
+        bmcs.push((name, Recorded::new(Archive::open(&file).unwrap().tree)));
+    }
+    assert!(!bmcs.is_empty(), "BESSEMER_BMC_TREES has no recordings");
+    bmcs
+}
+
 /// Runs the suite, and returns a row of the table for each BMC.
 async fn rows(bmcs: Vec<(String, Recorded)>) -> Vec<String> {
     let (names, bmcs): (Vec<_>, Vec<_>) = bmcs.into_iter().unzip();
@@ -100,22 +126,7 @@ async fn an_invented_bmc_passes_every_operation() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs recordings: set BESSEMER_BMC_TREES, and run the suite vendors"]
 async fn recorded_bmcs_pass_whatever_they_offer() {
-    let folder = std::env::var("BESSEMER_BMC_TREES")
-        .expect("BESSEMER_BMC_TREES names a folder of recordings");
-    let mut files: Vec<_> = std::env::split_paths(&folder)
-        .flat_map(|it| fs::read_dir(it).unwrap())
-        .map(|entry| entry.unwrap().path())
-        .collect();
-    files.retain(|file| file.extension().is_some_and(|extension| extension == "json"));
-    files.sort_by(|one, other| one.file_name().cmp(&other.file_name()));
-    assert!(!files.is_empty(), "{folder} has no recordings");
-    let bmcs = files.iter().flat_map(|file| {
-        variants::of(
-            file.file_stem().unwrap().to_str().unwrap(),
-            &Tree::parse(&fs::read(file).unwrap()).unwrap(),
-        )
-    });
-    let rows = rows(bmcs.collect()).await;
+    let rows = rows(recorded_bmcs()).await;
     println!("{}", rows.join("\n"));
 
     // A BMC that the documentation lists must have the documented result.
