@@ -51,6 +51,8 @@ suite ephemeral slow programs "virtual machine: a system in memory" "tests/e2e-v
 suite bootc slow programs "virtual machine: a bootable container" "tests/e2e-vm/run bootc"
 suite erasure slow programs "virtual machine: erasure of every medium, and the TPM" tests/erasure/run
 suite used-servers slow programs "virtual machines as untidy as second-hand servers" tests/used-servers/run
+suite qualify slow programs "\`qualify\`: consent, failures, interrupts, and the first guide" "tests/qualify/run consent failures interrupts guide"
+suite qualify-vm slow programs "virtual machines: all levels of \`qualify\`" "tests/qualify/run secure-boot bios-by-network large-sectors"
 suite browser slow programs "the dashboard in Chromium" tests/dashboard/run
 suite networks slow programs "tenant networks on Open vSwitch, with ironic-networking and Neutron" tests/networks/run
 suite package slow programs "from the Debian package to SSH on a virtual machine" tests/first-hour/run
@@ -69,6 +71,7 @@ suite nova release programs "Nova's Ironic driver" tests/ironic/run-nova
 suite nova-vifs release programs "Nova's Ironic driver with a Neutron port, on Open vSwitch" "tests/networks/run nova"
 suite ansible release programs "the Ansible collection openstack.cloud" tests/ironic/run-ansible
 suite import release programs "import of a site from a real Ironic" tests/ironic/run-import
+suite pilot release programs "observation and takeover of a rack beside a real Ironic" tests/ironic/run-pilot
 suite bmc-requests release programs "the Redfish requests of a deployment, beside a real Ironic" tests/ironic/run-bmc-requests
 suite simulation release nothing "1,000 seeds of the simulation" scripts/simulate
 suite search release nothing "1,000 random command sequences against a model of the machines" "scripts/simulate search"

@@ -1,0 +1,1 @@
+"""Tests of `bessemer qualify`. See docs/contributing/testing.md."""

@@ -1,0 +1,210 @@
+"""Scenarios on a machine whose agent is a process, and whose test system is played by this file."""
+
+import hashlib
+import itertools
+import json
+import re
+import shutil
+import signal
+import tempfile
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from http.client import HTTPException
+from pathlib import Path
+
+from testbed import web
+from testbed.checks import check, check_contains
+from testbed.cluster import BIN
+from testbed.processes import Process, kill, run
+from testbed.redfish import SYSTEM, Reply
+
+from .server import BOOT, DEPLOY, ERASE, MAC, MIB, SPARE, UUID, Bench, Server
+
+OWN_MEDIUM = "http://images.example/tools.iso"
+HOSTS = (f"127.9.0.{it}" for it in itertools.count(100))
+
+
+class Simulated(Server):
+    """It starts powered on, with a boot override and a medium of its owner's."""
+
+    def __init__(self, bench: Bench) -> None:
+        super().__init__(bench, "Legacy", next(HOSTS), web.LOOPBACK)
+        self._is_on = True
+        self.boot |= {"Target": "Pxe", "Enabled": "Continuous"}
+        self.media["CD"] = OWN_MEDIUM
+        self.boots: list[str] = []
+        self.has_network = True
+        self.corrupts = False
+        self._agent: Process | None = None
+        for serial, path in self.disks.items():
+            path.with_suffix(".udev").write_text(f"E:ID_SERIAL_SHORT={serial}\n")
+
+    def power_off(self) -> None:
+        super().power_off()
+        if self._agent:
+            kill(self._agent)
+
+    def start(self, target: str) -> None:
+        self.boots.append(target)
+        # The services are gone after an interrupt.
+        with suppress(OSError, HTTPException):
+            if target == "Cd" and self.has_network and self.host in (url := self.media["CD"] or ""):
+                self._start_agent(web.request("GET", url).body)
+        if target == "Hdd" and not self.is_spare_untouched():
+            threading.Thread(target=self._run_test_system, daemon=True).start()
+
+    def _start_agent(self, iso: bytes) -> None:
+        text = iso[iso.index(b"api_urls https") :][:4096].decode(errors="replace")
+        settings = dict(re.findall(r"(\w+) (\S+)", text))
+        memory = Path(tempfile.mkdtemp(dir=self.dir))
+        (memory / "boot-token").write_text(settings["token"])
+        options = [f"--api-url={settings['api_urls']}", f"--ca-sha256={settings['ca_sha256']}"]
+        options += [f"--state-dir={memory}", f"--mac={MAC}", f"--system-uuid={UUID}"]
+        options += [f"--disk={it}" for it in self.disks.values()]
+        self._agent = self.lab.spawn("agent", [BIN / "bessemer-agent", *options])
+
+    def _run_test_system(self) -> None:
+        table = json.loads(run("sfdisk", "--json", self.disks[SPARE]))["partitiontable"]["partitions"]
+        with self.disks[SPARE].open("rb") as disk:
+            disk.seek(table[0]["start"] * 512)
+            system = disk.read(table[0]["size"] * 512)
+            disk.seek(table[2]["start"] * 512)
+            drive = disk.read(MIB)
+        digest = hashlib.sha256(system[1:] if self.corrupts else system).hexdigest()
+        report = re.findall(rb"http://[\d.:]+/read-back/\w+", system)[0].decode()
+        self.on_event("the test system boots")
+        with suppress(OSError, HTTPException):
+            web.request("POST", f"{report}/{digest}/removed")
+            web.request("POST", re.findall(rb"http://[\d.:]+/v1/booted/[\w/-]+", drive)[0].decode())
+
+
+def consent(bench: Bench) -> None:
+    """Each level prints the next, and nothing happens without the right serial number."""
+    server = Simulated(bench)
+    before = server.state()
+    for options, reason in {
+        "--yes": "unexpected argument",
+        "--reboot OTHER": "the machine behind this BMC is",
+        "--reboot ''": "needs a serial number",
+        f"--overwrite {SPARE}": "--reboot",
+        f"{BOOT} --overwrite ''": "needs a serial number",
+        f"{BOOT} --erase {SPARE}": "--overwrite",
+        f"{DEPLOY} --erase DATA0815": "the same disk",
+        f"{BOOT} --archive password": "cannot create",
+        f"{BOOT} --driver-info boot_second=9": "did you mean",
+    }.items():
+        result = server.qualify(options)
+        check(result.status == 2 and not result.files, f"`{options}` was not refused:\n{result.page}")
+        check_contains(result.errors, reason, options)
+    result = server.qualify().expect()
+    check(all(it.is_harmless for it in server.bmc.requests), "a change was sent without consent")
+
+    result = server.run(result.next_command()).expect(saying=f"--overwrite {SPARE}")
+    server.qualify(f"{BOOT} --overwrite SPARE").expect("disk protection", saying="no disk with this serial")
+    twin = server.disks[""].with_suffix(".udev")
+    twin.write_text(f"E:ID_SERIAL_SHORT={SPARE.lower()}\n")
+    server.qualify(ERASE).expect("disk protection", saying="shares its serial number")
+    twin.unlink()
+    check(server.is_spare_untouched(), "a disk was written without consent")
+
+    result = server.run(result.next_command()).expect(saying=f"--erase {SPARE}")
+    check(not server.is_spare_erased(), "nothing was written")
+    check_contains("".join(result.files.values()), "write_image: resumed", "the archive")
+    result = server.run(result.next_command()).expect(saying="bessemer init")
+    check(server.is_spare_erased() and "erase-report.json" in result.files, "the disk was not erased")
+    server.expect_state(before)
+
+
+def failures(bench: Bench) -> None:
+    """A failure names its cause, and does not stop the checks that can do without it."""
+
+    def refuse(server: Server, part: str, status: int) -> None:
+        body = json.dumps({"error": {"message": "Not with this licence."}}).encode()
+        server.on_event = lambda event: Reply(status, body) if part in event else None
+
+    server = Simulated(bench)
+    before = server.state()
+    refuse(server, "GracefulShutdown", 400)
+    server.qualify(ERASE).expect("shutdown", saying="Not with this licence")
+    check(not server.boots, "the machine was restarted")
+    refuse(server, "deploy-isos", 400)
+    server.qualify(ERASE).expect("agent boot", saying="needs: agent boot")
+    server.expect_state(before)
+
+    refuse(server, '"Hdd"', 400)
+    server.qualify(ERASE).expect("deployment", saying="Not with this licence")
+    check(server.is_spare_erased(), "the erasure did not follow the failed deployment")
+    server.expect_state(before)
+
+    refuse(server, OWN_MEDIUM, 400)
+    server.corrupts = True
+    server.qualify(DEPLOY).expect("read-back", "restoration", saying="the medium in virtual drive CD")
+    server.expect_state(before | {"CD": None})
+
+    server.boot["Enabled"] = "Once"
+    server.has_network = False
+    server.qualify(f"{BOOT} --driver-info boot_seconds=2").expect("agent boot", "restoration", saying="Pxe (Once)")
+    check(server.boots[-1] == "None" and server.is_on(), f"the restart has booted {server.boots[-1]}")
+
+    def replace_machine(event: str) -> None:
+        if "ForceOff" in event and server.boots:
+            server.bmc.extra[SYSTEM] = {"UUID": UUID[:-4] + "beef", "SerialNumber": "OTHER77"}
+
+    server = Simulated(bench)
+    server.on_event = replace_machine
+    result = server.qualify(BOOT)
+    check(result.rows()["restoration"] == "failed" and "another machine" in result.page, result.page)
+    check(not server.is_on(), "the other machine was powered on")
+
+    server.bmc.login = ("admin", "another")
+    server.bmc.requests.clear()
+    server.qualify(ERASE).expect("probe", saying="401")
+    check(sum(it.status == 401 for it in server.bmc.requests) <= 2, "the wrong password was repeated")
+
+
+def interrupts(bench: Bench) -> None:
+    """A signal at each check, and during each changing request, leaves the machine as it was."""
+    server = Simulated(bench)
+    events: list[str] = []
+    server.on_event = events.append
+    server.qualify(ERASE).expect()
+    kinds = [kind for it in events if (kind := _kind(it))]
+    check(len(kinds) > 30, f"too few points for an interrupt: {kinds}")
+    signals = itertools.cycle([signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+    with ThreadPoolExecutor(3) as pool:
+        runs = [
+            pool.submit(_interrupt, Simulated(bench), kind, kinds[: index + 1].count(kind), next(signals))
+            for index, kind in enumerate(kinds)
+        ]
+    for each in runs:
+        each.result()
+    print(f"  interrupted at {len(runs)} points")
+
+
+def _kind(event: str) -> str:
+    """The part of an event that every run has. Empty for the progress of steps, which is sampled."""
+    found = re.match(r"checking: .*|rest\w+ the .*|recording .*|the test .*|(POST|PATCH) \S+", event)
+    return found[0] if found else ""
+
+
+def _interrupt(server: Simulated, kind: str, occurrence: int, number: signal.Signals) -> None:
+    before = server.state()
+    seen = itertools.count(1)
+
+    def on_event(event: str) -> None:
+        if _kind(event) == kind and next(seen) == occurrence:
+            server.process.send_signal(number)
+            # The request takes effect after the signal.
+            time.sleep(0.5)
+
+    server.on_event = on_event
+    result = server.qualify(ERASE)
+    context = f"{number.name} at `{kind}` {occurrence}:\n{result.page}{result.errors}"
+    check("interrupted" in result.errors and "failed" not in result.rows().values(), context)
+    check(result.status == 1 or "not_run" not in result.rows().values(), context)
+    server.expect_state(before, context)
+    check(server.boots[-1:] in ([], ["Pxe"]), f"it runs {server.boots[-1:]} after {context}")
+    check(result.rows()["deployment"] != "not_run" or server.is_spare_untouched(), f"written after {context}")
+    shutil.rmtree(server.dir)
