@@ -112,7 +112,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}
-          description: Then nobody believes it any more. A new one is taken as soon as its file is there, without a restart.
+          description: Peers reject an expired certificate. Replace its file; no restart is needed.
       - alert: BessemerAuthorityExpires
         expr: min(bessemer_api_host_authority_expires_timestamp_seconds) - time() < 120 * 86400
         labels: { severity: warning }
