@@ -158,6 +158,10 @@ impl Ironic {
         .await
     }
 
+    pub(super) async fn node(&self, id: &str) -> Result<Value, String> {
+        self.get(&format!("/v1/nodes/{id}")).await.map_err(|it| it.message().to_owned())
+    }
+
     /// Stops Ironic's power sync for a node, and keeps it from being scheduled.
     pub(super) async fn set_maintenance(&self, node: &str, reason: &str) -> Result<(), String> {
         let request = self

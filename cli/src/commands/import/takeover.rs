@@ -5,7 +5,7 @@
 
 use bessemer_client::{Client, Error};
 use bessemer_domain::machine::rules::observe_only;
-use bessemer_domain::model::node::HardwareType;
+use bessemer_domain::model::node::{HardwareType, JsonMap, SystemIdentity};
 use bessemer_proto::{message, v1};
 use prost_types::{FieldMask, Timestamp};
 use serde_json::{Map, Value, json};
@@ -21,6 +21,9 @@ pub(super) const REASON: &str = "taken over by Bessemer";
 /// The endings of the keys of `driver_info` that say which BMC, and with which login.
 const IRONICS_KEYS: [&str; 6] =
     ["_address", "_port", "_priv_level", "_system_id", "_username", "_password"];
+
+/// The key of `extra` that keeps the flags which a reset clears, for a takeover that is repeated.
+const SAVED_FLAGS: &str = "flags_before_takeover";
 
 /// Belongs to the login: a read-only IPMI account needs a lower one.
 pub(super) const PRIVILEGE_LEVEL: &str = "ipmi_priv_level";
@@ -50,15 +53,36 @@ pub(super) fn unmark(item: &mut Value) {
 pub(super) fn keep_flags(item: &mut Value, node: &v1::Node) {
     let spec = node.spec.clone().unwrap_or_default();
     let status = node.status.clone().unwrap_or_default();
-    for (flag, is_set, reason) in [
-        ("protected", spec.protected && item["provision_state"] == "active", spec.protected_reason),
-        ("retired", spec.retired && item["provision_state"] != "available", spec.retired_reason),
-        ("maintenance", status.maintenance && status.fault.is_empty(), status.maintenance_reason),
+    let saved = json(&spec)["extra"][SAVED_FLAGS].take();
+    let state = text(item, "provision_state");
+    for (flag, is_possible, is_set, reason) in [
+        ("protected", state == "active", spec.protected, spec.protected_reason),
+        ("retired", state != "available", spec.retired, spec.retired_reason),
+        (
+            "maintenance",
+            true,
+            status.maintenance && status.fault.is_empty(),
+            status.maintenance_reason,
+        ),
     ] {
-        if is_set && item[flag] != true {
+        let reason = if is_set { Some(reason.as_str()) } else { saved[flag].as_str() };
+        if let Some(reason) = reason.filter(|_| is_possible && item[flag] != true) {
             item[flag] = true.into();
             item[format!("{flag}_reason")] = reason.into();
+            item["extra"][SAVED_FLAGS][flag] = reason.into();
         }
+    }
+}
+
+/// Checks that Ironic has left the node alone since `copied` was read.
+pub(super) fn check_unchanged(copied: &Value, current: &Value) -> Result<(), String> {
+    if !is_marked(current) {
+        return Err("its maintenance in Ironic was ended or changed meanwhile".to_owned());
+    }
+    let fields = ["provision_state", "instance_uuid", "instance_info"];
+    match fields.into_iter().find(|it| copied[it] != current[it]) {
+        Some(field) => Err(format!("its {field} has changed in Ironic meanwhile")),
+        None => Ok(()),
     }
 }
 
@@ -73,7 +97,11 @@ pub(super) fn check_at_rest(item: &Value) -> Result<(), String> {
 }
 
 /// Tries the login with which the node will be controlled, as far as that needs no node.
-pub(super) async fn check_login(client: &Client, spec: v1::NodeSpec) -> Result<(), String> {
+pub(super) async fn check_login(
+    client: &Client,
+    spec: v1::NodeSpec,
+    own: Option<&v1::Node>,
+) -> Result<(), String> {
     if !HardwareType::named(&spec.driver).is_some_and(HardwareType::is_redfish) {
         return Ok(());
     }
@@ -82,8 +110,18 @@ pub(super) async fn check_login(client: &Client, spec: v1::NodeSpec) -> Result<(
         conductor_group: spec.conductor_group,
         read_systems: true,
     });
-    let error = client.probe_bmc(request).await.map_err(|it| it.to_string())?.error;
-    if error.is_empty() { Ok(()) } else { Err(error) }
+    let probed = client.probe_bmc(request).await.map_err(|it| it.to_string())?;
+    if !probed.error.is_empty() {
+        return Err(probed.error);
+    }
+    let recorded = own.iter().flat_map(|it| &it.status).flat_map(|it| &it.serial_numbers);
+    let seen = SystemIdentity::new("", probed.systems.iter().map(|it| &it.serial_number));
+    if SystemIdentity::new("", recorded).same_serial(&seen) == Some(false) {
+        return Err(format!(
+            "its BMC now reports {seen}; correct its address, or run `bessemer node accept-machine`"
+        ));
+    }
+    Ok(())
 }
 
 /// Adds the settings that were made here while the node was observed to Ironic's item.
@@ -126,8 +164,16 @@ pub(super) fn keep_settings(item: &mut Value, own: &v1::NodeSpec) {
     }
 }
 
-/// Refuses to replace a deployment that was made here with Ironic's older record.
+/// Refuses to replace a root disk or a deployment that was chosen here with Ironic's record.
 pub(super) fn check_current(item: &Value, node: &v1::Node) -> Result<(), String> {
+    let hints = |all: &JsonMap| all.get("root_device").cloned();
+    let properties = node.spec.as_ref().and_then(|it| it.properties.as_ref());
+    let own = bessemer_wire::json::from_proto("", properties).ok().and_then(|it| hints(&it));
+    if let Some((own, other)) = own.zip(item["properties"].as_object().and_then(hints))
+        && own != other
+    {
+        return Err(format!("root_device is {own} here and {other} in Ironic; make them equal"));
+    }
     let deployment = node.status.as_ref().and_then(|it| it.deployment.as_ref());
     let Some(deployed) = deployment.and_then(|it| it.requested_at) else { return Ok(()) };
     let changed = text(item, "provision_updated_at").parse::<Timestamp>().unwrap_or_default();
@@ -148,7 +194,9 @@ pub(super) async fn reset(
     wanted: v1::CreateNodeRequest,
 ) -> Result<(), Error> {
     let id = &wanted.id;
-    update(client, id, &["protected", "retired"], v1::NodeSpec::default()).await?;
+    let extra = wanted.spec.as_ref().and_then(|it| it.extra.clone());
+    update(client, id, &["extra", "protected", "retired"], message!(v1::NodeSpec { extra }))
+        .await?;
     client.reset_observed_node(message!(v1::NodeVerbRequest { node: id.clone() })).await?;
     let request = message!(v1::SetNodeMaintenanceRequest { node: id.clone() });
     let allocation =
@@ -186,7 +234,13 @@ pub(super) async fn delete_other_ports(
 pub(super) async fn end_observation(client: &Client, id: &str) -> Result<(), Error> {
     let info = Map::from_iter([(observe_only::KEY.to_owned(), false.into())]);
     let spec = message!(v1::NodeSpec { driver_info: Some(to_struct(&info)) });
-    update(client, id, &[&format!("driver_info.{}", observe_only::KEY)], spec).await
+    update(
+        client,
+        id,
+        &[&format!("driver_info.{}", observe_only::KEY), &format!("extra.{SAVED_FLAGS}")],
+        spec,
+    )
+    .await
 }
 
 async fn update(
@@ -200,4 +254,43 @@ async fn update(
     let request =
         message!(v1::UpdateNodeRequest { node: id.to_owned(), spec: Some(spec), update_mask });
     client.update_node(request).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(spec: Value) -> v1::Node {
+        crate::output::from_json(json!({ "spec": spec })).unwrap()
+    }
+
+    #[test]
+    fn protection_survives_a_takeover_that_is_repeated_after_the_reset() {
+        let ironics = json!({"provision_state": "active", "extra": {}});
+        let mut first = ironics.clone();
+        keep_flags(&mut first, &node(json!({"protected": true, "protected_reason": "payroll"})));
+        let mut second = ironics;
+        keep_flags(&mut second, &node(json!({"extra": first["extra"]})));
+        assert_eq!(second, first);
+        assert_eq!(second["protected_reason"], "payroll");
+    }
+
+    #[test]
+    fn change_in_ironic_during_the_takeover_is_detected() {
+        let copied = json!({"provision_state": "available", "maintenance": true, "maintenance_reason": REASON});
+        assert_eq!(check_unchanged(&copied, &copied), Ok(()));
+        for (field, value) in [("maintenance", json!(false)), ("provision_state", json!("active"))]
+        {
+            let mut current = copied.clone();
+            current[field] = value;
+            assert!(check_unchanged(&copied, &current).unwrap_err().contains(field));
+        }
+    }
+
+    #[test]
+    fn conflicting_root_device_is_refused() {
+        let with = |size: u32| json!({"properties": {"root_device": {"size": size}}});
+        assert_eq!(check_current(&with(480), &node(with(480))), Ok(()));
+        assert!(check_current(&with(960), &node(with(480))).unwrap_err().contains("root_device"));
+    }
 }

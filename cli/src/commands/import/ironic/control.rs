@@ -8,21 +8,17 @@ use prost_types::FieldMask;
 use serde_json::Value;
 
 use super::{AT_ONCE, Outcome, PORT, PORTGROUP, Run, is_observed, text};
-use crate::commands::import::ironic_api::Ironic;
 use crate::commands::import::takeover;
+use crate::commands::node::state;
 use crate::failure::Failure;
 use crate::files::inventory::node;
 use crate::output::print;
 
 impl Run<'_> {
     /// Returns the nodes to import, and reports the others.
-    pub(super) async fn admit(
-        &mut self,
-        ironic: &Ironic,
-        items: Vec<Value>,
-    ) -> Result<Vec<Value>, Failure> {
+    pub(super) async fn admit(&mut self, items: Vec<Value>) -> Result<Vec<Value>, Failure> {
         let mut controlled = BTreeSet::new();
-        if self.observe_only || self.take_over {
+        if self.observe_only || self.take_over || items.iter().any(takeover::is_marked) {
             for node in self.session.client.all_nodes(&v1::NodeFilter::default()).await? {
                 let id = node.metadata.clone().unwrap_or_default().id;
                 if !is_observed(&node) {
@@ -36,9 +32,13 @@ impl Run<'_> {
         for item in items {
             let is_controlled = controlled.contains(&text(&item, "uuid"));
             // Ironic's record of a node ends with its takeover.
-            if takeover::is_marked(&item) && (is_controlled || !self.take_over) {
+            if takeover::is_marked(&item) && is_controlled {
                 self.report("node", &item, Ok(false))?;
-            } else if is_controlled {
+            } else if takeover::is_marked(&item) && !self.take_over {
+                let reason = "it was taken over, but this site does not control it; repeat \
+                              --take-over, or end its maintenance in Ironic";
+                self.report("node", &item, Err(reason.to_owned()))?;
+            } else if is_controlled && (self.observe_only || self.take_over) {
                 let reason = "both Ironic and this site control it; if Ironic's record is the \
                               current one, set driver_info.observe_only=true here first";
                 self.report("node", &item, Err(reason.to_owned()))?;
@@ -46,27 +46,36 @@ impl Run<'_> {
                 admitted.push(item);
             }
         }
-        if self.take_over { self.stop_ironic(ironic, admitted).await } else { Ok(admitted) }
+        if self.take_over { self.stop_ironic(admitted).await } else { Ok(admitted) }
     }
 
     /// Puts the nodes that can be taken over into maintenance, and returns them as they are then.
-    async fn stop_ironic(&self, ironic: &Ironic, items: Vec<Value>) -> Result<Vec<Value>, Failure> {
+    async fn stop_ironic(&self, items: Vec<Value>) -> Result<Vec<Value>, Failure> {
+        let ironic = &self.ironic;
         let stop = async |item: &Value| {
-            takeover::check_login(
-                &self.session.client,
-                self.check_takeover(item)?.spec.unwrap_or_default(),
-            )
-            .await?;
-            if !self.dry_run && !takeover::is_marked(item) {
-                ironic.set_maintenance(&text(item, "uuid"), &takeover::reason_for(item)).await?;
+            let id = text(item, "uuid");
+            let spec = self.check_takeover(item)?.spec.unwrap_or_default();
+            takeover::check_login(&self.session.client, spec, self.replaced.get(&id)).await?;
+            // The probes of a rack take a while.
+            let item = ironic.node(&id).await?;
+            self.check_takeover(&item)?;
+            if !self.dry_run && !takeover::is_marked(&item) {
+                ironic.set_maintenance(&id, &takeover::reason_for(&item)).await?;
             }
             Ok::<_, String>(())
         };
         let results: Vec<_> = stream::iter(&items).map(stop).buffered(AT_ONCE).collect().await;
-        let current = ironic.nodes().await?;
+        let unfinished = "nodes may be left in maintenance in Ironic; repeat the command";
+        let current = ironic.nodes().await.map_err(|it| it.hint(unfinished))?;
         let mut stopped = Vec::new();
         for (item, result) in items.iter().zip(results) {
             let current = current.iter().find(|it| it["uuid"] == item["uuid"]);
+            let new = text(current.unwrap_or(item), "provision_state");
+            let old = self.replaced.get(&text(item, "uuid")).map(state);
+            if let Some(old) = old.filter(|old| result.is_ok() && *old != new) {
+                let name = Self::name(item);
+                eprintln!("note: {name} is `{old}` here, and gets Ironic's state `{new}`");
+            }
             match (result, current.filter(|it| takeover::is_marked(it)).cloned()) {
                 (Err(reason), _) => self.report("node", item, Err(reason))?,
                 (Ok(()), _) if self.dry_run => {
@@ -156,12 +165,15 @@ impl Run<'_> {
         let finish = async {
             copied?;
             let id = text(item, "uuid");
+            let current = self.ironic.node(&id).await?;
+            takeover::check_unchanged(item, &current)?;
+            takeover::check_at_rest(&current)?;
             takeover::end_observation(&self.session.client, &id).await.map_err(|it| it.to_string())
         };
         let name = Self::name(item);
         let Err(cause) = finish.await else { return print(&format!("took over node {name}\n")) };
         let reason = format!(
-            "{cause}. Neither system controls it now; repeat the command, or return it with \
+            "{cause}. This site does not control it; repeat the command, or return it with \
              `baremetal node maintenance unset {name}`"
         );
         self.report("node", item, Err(reason))

@@ -14,7 +14,7 @@ use bessemer_wire::mask::MASK;
 use futures::{StreamExt, stream};
 use serde_json::{Map, Value};
 
-use super::ironic_api::Source;
+use super::ironic_api::{Ironic, Source};
 use super::selection::Selection;
 use super::{networks, takeover};
 use crate::commands::node::wait::{POLL_INTERVAL, follow};
@@ -80,6 +80,7 @@ type Outcome = Result<bool, String>;
 
 struct Run<'a> {
     session: &'a Session,
+    ironic: Ironic,
     dry_run: bool,
     observe_only: bool,
     take_over: bool,
@@ -133,15 +134,16 @@ impl Import {
                 .await?
                 .values,
             skipped: 0.into(),
+            ironic: self.source.connect().await?,
         })
     }
 
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let mut run = self.prepare(session).await?;
-        let ironic = self.source.connect().await?;
+        let ironic = run.ironic.clone();
         let all = ironic.nodes().await?;
         let mut excluded: BTreeSet<_> = all.iter().map(|it| text(it, "uuid")).collect();
-        let mut nodes = Box::pin(run.admit(&ironic, self.selection.apply(all)?)).await?;
+        let mut nodes = Box::pin(run.admit(self.selection.apply(all)?)).await?;
         nodes.sort_by_key(|node| node["parent_node"].is_string());
         let ids: BTreeSet<_> = nodes.iter().map(|it| text(it, "uuid")).collect();
         excluded.retain(|id| !ids.contains(id));
