@@ -161,8 +161,8 @@ fn judge_console(run: &Run<'_>, server: &Server, has_booted: bool) {
         (Some(last), _) if !has_booted => (Outcome::Ok, format!("its last line: {}", last.text)),
         (_, Some(error)) => (Outcome::Failed, error.to_owned()),
         _ if has_booted => {
-            let cause = "it showed nothing of the ramdisk; in the firmware, redirect the first or \
-                         second serial port to the BMC, at 115200 baud";
+            let cause = "it showed nothing of the ramdisk; check that this host reaches the BMC by \
+                         IPMI or SSH, and that the firmware redirects a serial port at 115200 baud";
             (Outcome::Failed, cause.to_owned())
         }
         _ => return,

@@ -46,6 +46,9 @@ pub(super) async fn run(run: &Run<'_>, services: &Services, node: &v1::Node, dis
         let row = Row { check: Check::Restart, result, seconds, detail: detail.to_owned() };
         run.report.borrow_mut().record(row);
     }
+    if !is_deployed && write.is_some_and(|it| it.started_at.is_some()) {
+        run.add_note(format!("the write to disk {} had begun, so its data is lost", disk.serial));
+    }
     let report = services.image_port.report();
     match &report {
         Some(report) if report.digest == image.digest => {

@@ -154,7 +154,7 @@ impl Collector {
             Kind::Identifier => {
                 // A host name also occurs without its domain, and Dell joins two serial numbers.
                 let parts = text.split(['.', '/']).filter(|it| !it.is_empty());
-                if text.parse::<IpAddr>().is_err() && !text.contains(':') {
+                if text.parse::<IpAddr>().is_err() && !text.contains([':', ' ']) {
                     let wanted = parts.enumerate().filter(|(at, it)| {
                         it.len() >= if *at == 0 { 4 } else { SUBSTRING_CHARS_MIN }
                     });
