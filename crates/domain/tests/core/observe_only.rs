@@ -110,7 +110,7 @@ fn node_key_overrides_the_site_setting() {
 #[test]
 fn observation_starts_only_at_rest() {
     let mut world = current(World::deploying(deployment()));
-    assert_refused(world.update(key(true)), "an operation runs");
+    assert!(world.update(key(true)).unwrap_err().to_string().contains("is busy"));
     assert_refused(observe_site(&mut world), "an operation runs");
     world.settle();
     power(&mut world, PowerTarget::Off).unwrap();

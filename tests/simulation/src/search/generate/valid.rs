@@ -32,13 +32,14 @@ impl Run {
         is_accepted
     }
 
-    /// The slot's node after its pending work, if no hold or switch is in the way of more.
+    /// The slot's node after its pending work, if it is controlled, and no hold or switch blocks it.
     fn unhindered_node(&mut self) -> Option<Arc<Node>> {
         self.finish();
         self.node().filter(|node| {
             self.state.owner(node).is_some()
                 && !self.state.is_held(node.id)
                 && node.maintenance.is_none()
+                && !self.state.is_observe_only(&node.spec)
                 && node.spec.network_backend().is_none()
         })
     }
@@ -129,7 +130,7 @@ fn require_power_on(run: &mut Run, machine: usize, problem: &str) {
 
 /// The raw digest of the deployed image arrives between a preview and its order.
 pub(super) fn rebuild_after_digest(run: &mut Run) {
-    let Some(node) = run.node() else { return };
+    let Some(node) = run.node().filter(|it| !run.state.is_observe_only(&it.spec)) else { return };
     let image = node.deployment.as_ref().and_then(|it| it.image.clone());
     let Some(image) = image.filter(|image| image.lacks_digest()) else { return };
     let terms = |run: &Run| {
