@@ -25,7 +25,7 @@ suite scripts default nothing "the test scripts themselves" "python3 -m unittest
 suite reference default programs "the reference pages are current" "scripts/generate-reference --check"
 
 suite rust-long ci nothing "the other Rust tests: outside peers, long faults, the simulation" "scripts/rust-tests long"
-suite vendors ci nothing "every BMC operation on recordings of real BMCs" "scripts/rust-tests vendors"
+suite vendors ci nothing "every BMC operation on recordings of real BMCs" "scripts/rust-tests vendors -E 'not test(qualify)'"
 suite behaviour ci programs "the examples, exit codes and deployments of the releases" tests/compat/behaviour/run
 suite rustfmt ci nothing "formatting" "cargo fmt --all --check"
 suite lint ci nothing "ruff, mypy, shellcheck, cargo-deny and cargo-machete" scripts/lint
@@ -52,6 +52,7 @@ suite bootc slow programs "virtual machine: a bootable container" "tests/e2e-vm/
 suite erasure slow programs "virtual machine: erasure of every medium, and the TPM" tests/erasure/run
 suite used-servers slow programs "virtual machines as untidy as second-hand servers" tests/used-servers/run
 suite qualify slow programs "\`qualify\`: consent, failures, interrupts, and the first guide" "tests/qualify/run consent failures interrupts guide"
+suite qualify-bmcs slow nothing "\`qualify\`: the levels read and boot on recordings of real BMCs" "scripts/rust-tests vendors qualify"
 suite qualify-vm slow programs "virtual machines: all levels of \`qualify\`" "tests/qualify/run secure-boot bios-by-network large-sectors"
 suite browser slow programs "the dashboard in Chromium" tests/dashboard/run
 suite networks slow programs "tenant networks on Open vSwitch, with ironic-networking and Neutron" tests/networks/run

@@ -51,12 +51,14 @@ impl Server {
             ("vmlinuz", "kernel"),
             ("initramfs.zst", "ramdisk"),
             ("cmdline", "quiet"),
+            ("inputs", ""),
             ("bessemer-ramdisk.iso", &iso),
             ("password", "secret"),
             ("disk.udev", &udev),
         ] {
             fs::write(home.path().join(name), content).unwrap();
         }
+        std::os::unix::fs::symlink(".", home.path().join("arm64")).unwrap();
         fs::write(home.path().join("disk"), DISK_DATA.repeat(1 << 17)).unwrap();
         let machine = tokio::spawn(run_machine(simulator, home.path().to_owned(), host.clone()));
         Self { bmc, home, host, machine }
@@ -83,7 +85,7 @@ impl Server {
         let system = bmc.recorded(|it| it.system.clone());
         let arguments = format!(
             "qualify {} --username admin --password-file password --address {host} --ramdisk-dir . \
-             --port {MAC} --driver-info redfish_system_id={system} --driver-info boot_seconds=90",
+             --port {MAC} --driver-info redfish_system_id={system} --driver-info boot_seconds=40",
             bmc.address
         );
         let (report, _) = self.qualify(&arguments).await;
@@ -168,11 +170,14 @@ async fn check_recording((name, recorded): (String, Recorded)) -> Vec<String> {
     if loses_override {
         before["override"] = Value::Null;
     }
+    // A medium without a URL cannot be inserted again.
+    let media = before["media"].as_array_mut().unwrap();
+    let loses_medium = media.extract_if(.., |url| boots && *url == "").count() > 0;
     let expected = [
         ("boot setup", !boots),
         // The simulator has no serial console.
         ("console", boots && advertises("console")),
-        ("restoration", loses_override || (advertises("ISO") && !had_drives)),
+        ("restoration", loses_override || loses_medium || (advertises("ISO") && !had_drives)),
     ];
     let expected: Vec<_> = expected.iter().filter(|it| it.1).map(|it| it.0).collect();
     println!("{name}: failed {:?}, not restored {}", failures(&report), report["not_restored"]);
@@ -197,11 +202,16 @@ async fn check_recording((name, recorded): (String, Recorded)) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs recordings: set BESSEMER_BMC_TREES, and run the suite vendors"]
+#[ignore = "needs recordings: set BESSEMER_BMC_TREES, and run the suite qualify-bmcs"]
 async fn recorded_bmcs_are_qualified_and_restored() {
     let results = stream::iter(recorded_bmcs()).map(check_recording).buffer_unordered(3);
-    let mut wrong = results.concat().await;
-    // `NAME.known` lists the differences that a maintainer has read and accepted.
+    let wrong = results.concat().await;
+    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+}
+
+/// Replays the archives. `NAME.known` lists the differences that a maintainer has accepted.
+pub(super) fn check_archives() {
+    let mut wrong = Vec::new();
     for (name, file) in recordings(".tar.gz") {
         let known =
             fs::read_to_string(file.with_file_name(format!("{name}.known"))).unwrap_or_default();
@@ -253,6 +263,8 @@ async fn archive_has_every_request_and_no_planted_identifier() {
     }
     let server = Server::start(Recorded::new(tree));
     let (report, archive) = server.read_and_boot().await;
+    assert_eq!(failures(&report), [""; 0], "{report:#}");
+    assert_eq!(report["disks"][0]["serial"], DISK_SERIAL);
     assert_eq!(report["serial_number"], "MARKSYS41907");
 
     let others = ["mark", "\"secret\"", MAC, &server.host, "127.64.0.1"];
