@@ -9,8 +9,8 @@ from .markdown import table
 
 PROGRAMS = ("bessemer", "bessemer-agent", "bessemer-api", "bessemer-conductor", "bessemer-host", "bessemer-image-cache")
 INTRODUCTION = """\
-Every command, with its arguments and options. [Command line](../guides/cli.md) explains contexts, output and exit codes.
-Global options are listed once, under `bessemer`."""
+Every command, with its arguments and options. [Command line](../guides/cli.md) explains contexts, output and exit
+codes. Global options are listed once, under `bessemer`."""
 
 
 def page(programs: Path) -> list[str]:

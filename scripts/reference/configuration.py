@@ -12,8 +12,8 @@ from .markdown import code, table
 from .source import doc, find, read
 
 INTRODUCTION = """\
-Every key of the three services, and the [site settings](#site-settings). [Configuration](../guides/configuration.md) has
-examples, and explains environment variables and `--check-config`. A table's required keys are needed only if the
+Every key of the three services, and the [site settings](#site-settings). [Configuration](../guides/configuration.md)
+has examples, and explains environment variables and `--check-config`. A table's required keys are needed only if the
 table is present."""
 
 # The files that define each service's tables, its `Config` first.

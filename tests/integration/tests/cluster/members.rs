@@ -115,7 +115,7 @@ async fn invalid_membership_change_exits_with_code_2() {
         assert!(error.contains(reason), "{arguments:?}: {error}");
     }
     let output = cluster.bessemer(&[1, 2, 3], &["cluster", "remove", "9"]).unwrap();
-    assert!(said(&output).contains("nothing had to be done"));
+    assert!(said(&output).contains("no change was needed"));
     let output =
         cluster.bessemer(&[3], &["cluster", "transfer-leader", "3", "-o", "json"]).unwrap();
     let answer: serde_json::Value = serde_json::from_str(&said(&output)).unwrap();
