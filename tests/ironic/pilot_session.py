@@ -332,6 +332,9 @@ def way_back_returns_the_rack(pilot: Pilot) -> None:
 
 
 def second_takeover_copies_the_state_again(pilot: Pilot) -> None:
+    # The way back has ended its maintenance only in Ironic, and a takeover keeps that of either system.
+    assert pilot.bessemer.node("r1-n3")["maintenance"]
+    pilot.cli("node maintenance off r1-n3")
     take_over(pilot, ADMIN)
     pilot.cli(f"node deploy r1-n1 --boot-iso {pilot.iso} --wait --timeout {SECONDS}")
     assert pilot.runs_iso("r1-n1") and pilot.bmcs["r1-n1"].changes()[-1][0] == ADMIN
