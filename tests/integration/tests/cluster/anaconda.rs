@@ -389,8 +389,8 @@ async fn invalid_template_fails_before_the_machine_is_touched() {
     let hungry = format!("{{% set a = 'aaaaaaaa' %}}{}", "{% set a = a ~ a %}".repeat(40));
     let cases = [
         ("cmdline\n{{ ks_options.repo }}\n", "line 2: undefined value: ks_options.repo"),
-        ("cmdline\n%ksappend /etc/passwd\n", "line 2: %ksappend is not taken"),
-        ("cmdline\r%ksappend /etc/passwd\n", "line 1: %ksappend is not taken"),
+        ("cmdline\n%ksappend /etc/passwd\n", "line 2: %ksappend is not supported"),
+        ("cmdline\r%ksappend /etc/passwd\n", "line 1: %ksappend is not supported"),
         ("cmdline\nno-such-command\n", "Unknown command: no-such-command"),
         (hungry.as_str(), "exceeds the memory or time limit for templates"),
         (&format!("{}/none.ks", site.server), "the server answers 404"),
