@@ -93,6 +93,7 @@ async fn deploy(
     let deployment = message!(v1::DeploymentSpec {
         image: Some(message!(v1::ImageSpec {
             source: source.into(),
+            checksum: image.checksum.clone(),
             disk_format: "raw".to_owned()
         })),
         root_device: [("serial".to_owned(), format!("s== {}", disk.serial))].into(),

@@ -38,6 +38,8 @@ pub(super) struct Request {
 
 pub(super) struct TestImage {
     pub(super) path: PathBuf,
+    /// The SHA-256 of the whole file.
+    pub(super) checksum: String,
     /// The size and SHA-256 of partition 1. The agent changes the GPT, and firmware may write to
     /// partition 2.
     pub(super) system_bytes: u64,
@@ -106,6 +108,7 @@ pub(super) fn build(request: &Request) -> io::Result<TestImage> {
     table.write().map_err(io::Error::other)?;
     Ok(TestImage {
         path: request.path.clone(),
+        checksum: hex::encode(Sha256::digest(std::fs::read(&request.path)?)),
         system_bytes: system.len() as u64,
         digest: hex::encode(Sha256::digest(system)),
     })

@@ -24,6 +24,9 @@ use crate::model::{FeatureLevel, Invalid, Problem, Reason, Rejection, Topic};
 /// The mark of [`without_fates`]. It is no hexadecimal digit.
 const UNVERIFIED: char = 'u';
 
+const UNREAD_FILE: &str = ". No image cache has read the image file in time, so its digest could \
+                           not be compared; give the image's checksum to avoid that";
+
 /// What an order would do.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -128,7 +131,8 @@ fn of_events(
     let content = preview.digest.as_ref().or(preview.source.as_ref());
     preview.facts = preview.digests(&values, deployment, content);
     let id = deployment.and_then(|it| it.image.as_ref()).map(|image| format!("id:{}", image.id));
-    preview.earlier_facts = id.map(|id| preview.digests(&values, deployment, Some(&id)));
+    let earlier = id.or_else(|| preview.source.clone().filter(|_| preview.reads_local_file()));
+    preview.earlier_facts = earlier.map(|it| preview.digests(&values, deployment, Some(&it)));
     Ok(preview)
 }
 
@@ -157,7 +161,12 @@ fn confirm(state: &State, command: &Command, facts: &str) -> Result<Expectation,
     let digests = facts.replace(UNVERIFIED, "");
     let now = current.earlier_facts.as_ref().filter(|it| **it == digests).unwrap_or(&current.facts);
     let parts = digests.split('-').zip(now.split('-')).map(|(old, new)| old == new);
-    expectation::check_unchanged(&current.node.label(), parts)?;
+    expectation::check_unchanged(&current.node.label(), parts).map_err(|mut invalid| {
+        if current.reads_local_file() && current.digest.is_none() {
+            invalid.reason += UNREAD_FILE;
+        }
+        invalid
+    })?;
     let mut expectation = expectation::read(state, &decide(state, command)?, &current.facts)?;
     if let Some(previewed) = current.previewed.filter(|_| !facts.contains(UNVERIFIED)) {
         if previewed.source == Source::PythonAgent {
@@ -179,6 +188,14 @@ pub fn without_fates(facts: &str) -> String {
 }
 
 impl Preview {
+    /// Whether the image is a file without a checksum. Its digest is known only if a cache reads it
+    /// in time, which can differ between a preview and its order.
+    fn reads_local_file(&self) -> bool {
+        let image = self.node.deployment.as_ref().and_then(|it| it.spec.image.as_ref());
+        self.source.as_ref().is_some_and(|it| it.starts_with("file://"))
+            && image.is_some_and(|it| it.checksum.is_none())
+    }
+
     /// One digest for each part that [`expectation::check_unchanged`] names.
     fn digests(
         &self,

@@ -2,7 +2,9 @@
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::CommandId;
-use bessemer_domain::model::node::{DeploymentSpec, FieldChange, ProvisionState, Step, Verb};
+use bessemer_domain::model::node::{
+    DeploymentSpec, FieldChange, ImageInput, ImageSpec, ProvisionState, Step, Verb,
+};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::rollout::RolloutSpec;
 use bessemer_domain::queries::preview::{bind, preview, preview_turn};
@@ -53,6 +55,32 @@ fn facts_cover_the_arguments_of_steps_but_no_secret() {
         facts(&world, service(step))
     };
     assert_eq!(with_password("one"), with_password("two"));
+}
+
+#[test]
+fn local_file_may_be_read_in_time_only_for_the_order() {
+    let world = active(image("old"));
+    let rebuild = |source: &str, digit: &str| {
+        let spec = |checksum: &str| {
+            ImageSpec::try_new(&ImageInput { source, checksum, ..Default::default() }).unwrap()
+        };
+        let deployment = DeploymentSpec { image: Some(spec("")), ..image("new") };
+        let mut command = trial(&world, ProvisionVerb::Rebuild(Some(Box::new(deployment))));
+        let mut terms = Terms::default();
+        terms.content.checksum = spec(&digit.repeat(64)).checksum;
+        command.body = command.body.with_terms(terms, FeatureLevel::SUPPORTED);
+        command
+    };
+    let refusal = |previewed: &str, source: &str, ordered: &str| {
+        let facts = preview(&world.state, &rebuild("file:///a", previewed)).unwrap().facts;
+        let mut terms = Terms::default();
+        bind(&world.state, &rebuild(source, ordered), &facts, &mut terms);
+        terms.preview_refusal.map(|it| it.reason)
+    };
+    assert_eq!(refusal("", "file:///a", "1"), None);
+    assert!(refusal("", "file:///b", "1").unwrap().ends_with("preview it again"));
+    assert!(refusal("2", "file:///a", "1").unwrap().ends_with("preview it again"));
+    assert!(refusal("2", "file:///a", "").unwrap().contains("give the image's checksum"));
 }
 
 #[test]
