@@ -24,6 +24,7 @@ UUID = "6f1c2a9e-0b7d-4c35-9a41-5d2e8c7b3f10"
 MAC = "52:54:00:77:00:01"
 SPARE = "SPARE4711"
 LOGIN = "admin", "Tr0ub4dor-3"
+MEDIUM_PASSWORD = "c0rrect-h0rse"
 BOOT = f"--reboot {SERIAL}"
 DEPLOY = f"{BOOT} --overwrite {SPARE}"
 ERASE = f"{DEPLOY} --erase {SPARE}"
@@ -147,6 +148,8 @@ class Server(System):
             page.seek(0)
             text = page.read()
         check(not any((self.dir / "tmp").iterdir()), f"the temporary directory is left:\n{errors}")
+        for secret in LOGIN[1], MEDIUM_PASSWORD:
+            check(secret not in text + errors, f"the output has {secret}:\n{text}{errors}")
         files = {}
         for path in set(self.dir.glob("*.tar.gz")) - earlier:
             with tarfile.open(path) as archive:
@@ -154,6 +157,6 @@ class Server(System):
                     if file := archive.extractfile(member):
                         files[member.name.partition("/")[2]] = file.read().decode()
         for name, content in files.items():
-            for marker in SERIAL, UUID, MAC, SPARE, "DATA0815", LOGIN[1], self.host:
+            for marker in SERIAL, UUID, MAC, SPARE, "DATA0815", LOGIN[1], MEDIUM_PASSWORD, self.host:
                 check(marker.lower() not in content.lower(), f"{name} of the archive has {marker}")
         return Result(status, text, errors, files)

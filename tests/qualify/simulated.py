@@ -20,9 +20,9 @@ from testbed.cluster import BIN
 from testbed.processes import Process, kill, run
 from testbed.redfish import SYSTEM, Reply
 
-from .server import BOOT, DEPLOY, ERASE, MAC, MIB, SPARE, UUID, Bench, Server
+from .server import BOOT, DEPLOY, ERASE, MAC, MEDIUM_PASSWORD, MIB, SPARE, UUID, Bench, Server
 
-OWN_MEDIUM = "http://images.example/tools.iso"
+OWN_MEDIUM = f"http://owner:{MEDIUM_PASSWORD}@images.example/tools.iso"
 HOSTS = (f"127.9.0.{it}" for it in itertools.count(100))
 
 
@@ -121,7 +121,7 @@ def failures(bench: Bench) -> None:
     """A failure names its cause, and does not stop the checks that can do without it."""
 
     def refuse(server: Server, part: str, status: int) -> None:
-        body = json.dumps({"error": {"message": "Not with this licence."}}).encode()
+        body = json.dumps({"error": {"message": f"Not with this licence: {part}"}}).encode()
         server.on_event = lambda event: Reply(status, body) if part in event else None
 
     server = Simulated(bench)

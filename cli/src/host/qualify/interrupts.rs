@@ -49,7 +49,8 @@ fn ignores_hangup() -> bool {
     mask.and_then(|it| u64::from_str_radix(it.trim(), 16).ok()).is_some_and(|it| it & 1 == 1)
 }
 
-/// Writes a line to standard error. Unlike `eprintln!`, it survives the loss of the terminal.
+/// Writes a line to standard error, without the secrets of its URLs. Unlike `eprintln!`, it
+/// survives the loss of the terminal.
 pub(super) fn note(line: &str) {
-    writeln!(io::stderr(), "{}", escaped(line)).ok();
+    writeln!(io::stderr(), "{}", escaped(&bessemer_wire::redact::text(line))).ok();
 }

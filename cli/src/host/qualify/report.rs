@@ -172,6 +172,14 @@ impl Report {
         }
     }
 
+    /// A BMC's error can quote the URL of a medium, with its password.
+    pub(super) fn redact(&mut self) {
+        let details = self.checks.iter_mut().map(|it| &mut it.detail);
+        for text in details.chain(&mut self.not_restored).chain(&mut self.notes) {
+            *text = bessemer_wire::redact::text(text);
+        }
+    }
+
     /// A copy without this host's paths.
     pub(super) fn for_archive(&self) -> Self {
         Self { next: None, archive: None, ..self.clone() }

@@ -38,9 +38,7 @@ pub(super) async fn save(run: &Run<'_>, server: &Server) -> Option<SavedState> {
         let detail = saved.describe();
         // For the operator of a process that is killed.
         note(&format!("  to be restored: {detail}"));
-        saved
-            .media()
-            .for_each(|url| note(&format!("  medium: {}", bessemer_wire::redact::text(url))));
+        saved.media().for_each(|url| note(&format!("  medium: {url}")));
         Ok((saved, detail))
     };
     run.check(Check::SavedState, work).await

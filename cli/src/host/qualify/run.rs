@@ -45,6 +45,7 @@ impl<'a> Run<'a> {
         let mut report = self.report.into_inner();
         report.interrupted = self.interrupts.stop.is_cancelled();
         report.explain_omissions();
+        report.redact();
         let mut evidence = self.evidence.into_inner();
         evidence.private = json!({
             "driver_info": self.inputs.driver_info,
