@@ -256,11 +256,11 @@ def takeover_dry_run_changes_nothing(pilot: Pilot) -> None:
     assert report.nodes("would take over") == set(RACK_1), report
 
 
-def take_over(pilot: Pilot, account: str) -> None:
+def take_over(pilot: Pilot, account: str, options: str = "") -> None:
     """Takes rack 1 over, and compares both systems with Ironic's earlier records."""
     before: dict[str, Item] = {name: pilot.ironic.node(name) for name in STATES}
     with pilot.unchanged_bmcs():
-        report = pilot.run_import(TAKE_OVER, account)
+        report = pilot.run_import(f"{TAKE_OVER} {options}", account)
         concurrently(pilot.wait_for_polls, [name for name in RACK_1 if not before[name]["maintenance"]])
     assert report.nodes("took over") == set(RACK_1), report
     assert pilot.observed() == set(RACK_2)
@@ -275,7 +275,7 @@ def take_over(pilot: Pilot, account: str) -> None:
             assert ours[field] == old[field], (name, field, ours[field], old[field])
         assert ours["driver_info"]["redfish_username"] == account, ours
         assert ours["properties"]["skip_block_devices"] == KEPT_DISKS, ours
-        assert ours["extra"] == {"rack": "r1", "note": "pilot"}, ours
+        assert ours["extra"] == {"rack": "r1", "note": "pilot", "taken_over_from": "ironic"}, ours
     assert pilot.bessemer.items("ports").keys() == pilot.ironic.items("ports").keys()
 
 
@@ -335,7 +335,10 @@ def second_takeover_copies_the_state_again(pilot: Pilot) -> None:
     # The way back has ended its maintenance only in Ironic, and a takeover keeps that of either system.
     assert pilot.bessemer.node("r1-n3")["maintenance"]
     pilot.cli("node maintenance off r1-n3")
-    take_over(pilot, ADMIN)
+    with pilot.unchanged_site(), pilot.unchanged_ledger():
+        report = pilot.run_import("--node r1-n1 --take-over", ADMIN, status=1)
+    assert "its state is `active` here and `available` in Ironic" in report.output, report
+    take_over(pilot, ADMIN, "--prefer-ironic")
     pilot.cli(f"node deploy r1-n1 --boot-iso {pilot.iso} --wait --timeout {SECONDS}")
     assert pilot.runs_iso("r1-n1") and pilot.bmcs["r1-n1"].changes()[-1][0] == ADMIN
 

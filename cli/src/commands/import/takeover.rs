@@ -7,11 +7,13 @@ use bessemer_client::{Client, Error};
 use bessemer_domain::machine::rules::observe_only;
 use bessemer_domain::model::node::{HardwareType, JsonMap, SystemIdentity};
 use bessemer_proto::{message, v1};
+use bessemer_wire::redact;
 use prost_types::{FieldMask, Timestamp};
 use serde_json::{Map, Value, json};
 
 use super::ironic::{has_mask, text};
 use crate::arguments::to_struct;
+use crate::commands::node::state;
 use crate::files::inventory::node::{OPTIONAL, SAME};
 use crate::output::json;
 
@@ -24,6 +26,9 @@ const IRONICS_KEYS: [&str; 6] =
 
 /// The key of `extra` that keeps the flags which a reset clears, for a takeover that is repeated.
 const SAVED_FLAGS: &str = "flags_before_takeover";
+
+/// The key of `extra` that marks a node which this site has controlled since it was last copied.
+const ORIGIN: &str = "taken_over_from";
 
 /// Belongs to the login: a read-only IPMI account needs a lower one.
 pub(super) const PRIVILEGE_LEVEL: &str = "ipmi_priv_level";
@@ -138,7 +143,9 @@ pub(super) fn keep_settings(item: &mut Value, own: &v1::NodeSpec) {
     }
     item["driver_info"] = driver_info.into();
     for (field, own) in [("properties", &own.properties), ("extra", &own.extra)] {
-        for (key, value) in object(own).into_iter().filter(|(_, it)| !has_mask(it)) {
+        for (key, value) in
+            object(own).into_iter().filter(|(key, it)| key != ORIGIN && !has_mask(it))
+        {
             match (&mut item[field][&key], value) {
                 (Value::Array(all), Value::Array(mut own)) if key == "skip_block_devices" => {
                     own.retain(|it| !all.contains(it));
@@ -164,8 +171,8 @@ pub(super) fn keep_settings(item: &mut Value, own: &v1::NodeSpec) {
     }
 }
 
-/// Refuses to replace a root disk or a deployment that was chosen here with Ironic's record.
-pub(super) fn check_current(item: &Value, node: &v1::Node) -> Result<(), String> {
+/// Refuses to replace a root disk that was chosen here with Ironic's.
+pub(super) fn check_root_device(item: &Value, node: &v1::Node) -> Result<(), String> {
     let hints = |all: &JsonMap| all.get("root_device").cloned();
     let properties = node.spec.as_ref().and_then(|it| it.properties.as_ref());
     let own = bessemer_wire::json::from_proto("", properties).ok().and_then(|it| hints(&it));
@@ -174,16 +181,36 @@ pub(super) fn check_current(item: &Value, node: &v1::Node) -> Result<(), String>
     {
         return Err(format!("root_device is {own} here and {other} in Ironic; make them equal"));
     }
-    let deployment = node.status.as_ref().and_then(|it| it.deployment.as_ref());
-    let Some(deployed) = deployment.and_then(|it| it.requested_at) else { return Ok(()) };
+    Ok(())
+}
+
+/// Refuses to replace a record that differs from Ironic's, and may be the newer one.
+pub(super) fn check_current(item: &Value, node: &v1::Node) -> Result<(), String> {
+    let spec = node.spec.clone().unwrap_or_default();
+    let deployment = node.status.as_ref().and_then(|it| it.deployment.clone()).unwrap_or_default();
     let changed = text(item, "provision_updated_at").parse::<Timestamp>().unwrap_or_default();
-    if item["provision_state"] == "active" || changed.seconds >= deployed.seconds {
+    let is_deployed_later = item["provision_state"] != "active"
+        && deployment.requested_at.is_some_and(|it| it.seconds > changed.seconds);
+    if !is_deployed_later && json(&spec)["extra"][ORIGIN].is_null() {
         return Ok(());
     }
+    let mut fields = vec![
+        ("state", state(node).to_owned(), text(item, "provision_state")),
+        ("owner", spec.owner, text(item, "owner")),
+        ("lessee", spec.lessee, text(item, "lessee")),
+    ];
+    let image = deployment.spec.and_then(|it| it.image);
+    let images = image.zip(item["instance_info"]["image_source"].as_str());
+    fields.extend(images.map(|it| ("image", redact::text(&it.0.source), redact::text(it.1))));
+    let Some((field, own, other)) = fields.into_iter().find(|it| it.1 != it.2) else {
+        return Ok(());
+    };
+    let shown = |value: &str| if value.is_empty() { "unset".into() } else { format!("`{value}`") };
     Err(format!(
-        "it was deployed here after it became `{}` in Ironic; adopt it there, or keep it here with \
-         driver_info.observe_only=false",
-        text(item, "provision_state")
+        "its {field} is {} here and {} in Ironic, and either record may be the newer one; correct \
+         Ironic's, or add --prefer-ironic if it is right",
+        shown(&own),
+        shown(&other)
     ))
 }
 
@@ -233,11 +260,16 @@ pub(super) async fn delete_other_ports(
 
 pub(super) async fn end_observation(client: &Client, id: &str) -> Result<(), Error> {
     let info = Map::from_iter([(observe_only::KEY.to_owned(), false.into())]);
-    let spec = message!(v1::NodeSpec { driver_info: Some(to_struct(&info)) });
+    let extra = Some(to_struct(&Map::from_iter([(ORIGIN.to_owned(), "ironic".into())])));
+    let spec = message!(v1::NodeSpec { driver_info: Some(to_struct(&info)), extra });
     update(
         client,
         id,
-        &[&format!("driver_info.{}", observe_only::KEY), &format!("extra.{SAVED_FLAGS}")],
+        &[
+            &format!("driver_info.{}", observe_only::KEY),
+            &format!("extra.{SAVED_FLAGS}"),
+            &format!("extra.{ORIGIN}"),
+        ],
         spec,
     )
     .await
@@ -288,9 +320,34 @@ mod tests {
     }
 
     #[test]
+    fn differing_record_is_replaced_only_if_it_is_a_copy() {
+        let own = |extra: Value| {
+            let deployment = json!({"spec": {"image": {"source": "http://a/new"}}});
+            let status = json!({"provision_state": "active", "deployment": deployment});
+            let node = json!({"spec": {"extra": extra, "lessee": "red"}, "status": status});
+            crate::output::from_json::<v1::Node>(node).unwrap()
+        };
+        let controlled = own(json!({ORIGIN: "ironic"}));
+        let same = json!({"provision_state": "active", "lessee": "red"});
+        assert_eq!(check_current(&same, &controlled), Ok(()));
+        for (field, value, named) in [
+            ("provision_state", json!("available"), "state is `active` here and `available`"),
+            ("lessee", Value::Null, "lessee is `red` here and unset"),
+            ("instance_info", json!({"image_source": "http://a/old"}), "http://a/old"),
+        ] {
+            let mut item = same.clone();
+            item[field] = value;
+            assert!(check_current(&item, &controlled).unwrap_err().contains(named), "{field}");
+            assert_eq!(check_current(&item, &own(json!({}))), Ok(()));
+        }
+    }
+
+    #[test]
     fn conflicting_root_device_is_refused() {
         let with = |size: u32| json!({"properties": {"root_device": {"size": size}}});
-        assert_eq!(check_current(&with(480), &node(with(480))), Ok(()));
-        assert!(check_current(&with(960), &node(with(480))).unwrap_err().contains("root_device"));
+        assert_eq!(check_root_device(&with(480), &node(with(480))), Ok(()));
+        assert!(
+            check_root_device(&with(960), &node(with(480))).unwrap_err().contains("root_device")
+        );
     }
 }

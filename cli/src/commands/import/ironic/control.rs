@@ -99,8 +99,12 @@ impl Run<'_> {
     /// Returns the name and spec that the node will get.
     fn check_takeover(&self, item: &Value) -> Result<v1::CreateNodeRequest, String> {
         takeover::check_at_rest(item)?;
-        let own = self.replaced.get(&text(item, "uuid"));
-        own.map_or(Ok(()), |node| takeover::check_current(item, node))?;
+        if let Some(own) = self.replaced.get(&text(item, "uuid")) {
+            takeover::check_root_device(item, own)?;
+            if !self.prefer_ironic {
+                takeover::check_current(item, own)?;
+            }
+        }
         self.request(item, &mut Vec::new())
     }
 

@@ -70,6 +70,10 @@ pub(crate) struct Import {
     /// them from now on
     #[arg(long, requires = "selection", conflicts_with = "observe_only")]
     take_over: bool,
+    /// Also take over the nodes whose record here differs from Ironic's and may be the newer one.
+    /// A deployment that only this site knows is forgotten, and can then be overwritten
+    #[arg(long, requires = "take_over")]
+    prefer_ironic: bool,
     /// List what would be created and what does not carry over, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -84,6 +88,7 @@ struct Run<'a> {
     dry_run: bool,
     observe_only: bool,
     take_over: bool,
+    prefer_ironic: bool,
     /// The observed nodes whose records a takeover replaces, by id.
     replaced: BTreeMap<String, v1::Node>,
     passwords: Map<String, Value>,
@@ -126,6 +131,7 @@ impl Import {
             dry_run: self.dry_run,
             observe_only: self.observe_only,
             take_over: self.take_over,
+            prefer_ironic: self.prefer_ironic,
             replaced: BTreeMap::new(),
             passwords: passwords.transpose()?.unwrap_or_default(),
             settings: session
