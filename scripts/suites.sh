@@ -53,7 +53,7 @@ suite erasure slow programs "virtual machine: erasure of every medium, and the T
 suite used-servers slow programs "virtual machines as untidy as second-hand servers" tests/used-servers/run
 suite qualify slow programs "\`qualify\`: consent, failures, interrupts, and the first guide" "tests/qualify/run consent failures interrupts guide"
 suite qualify-bmcs slow nothing "\`qualify\`: the levels read and boot on recordings of real BMCs" "scripts/rust-tests vendors qualify"
-suite qualify-vm slow programs "virtual machines: all levels of \`qualify\`" "tests/qualify/run secure-boot bios-by-network large-sectors"
+suite qualify-vm slow programs "virtual machines: all levels of \`qualify\`" "tests/qualify/run secure-boot bios-by-network proxy-and-console large-sectors"
 suite browser slow programs "the dashboard in Chromium" tests/dashboard/run
 suite networks slow programs "tenant networks on Open vSwitch, with ironic-networking and Neutron" tests/networks/run
 suite package slow programs "from the Debian package to SSH on a virtual machine" tests/first-hour/run

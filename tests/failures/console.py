@@ -5,13 +5,13 @@ import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
+from testbed.bmc_shell import Shell, new_host_key, public_line
 from testbed.checks import TIMEOUT, check, check_contains
 from testbed.processes import kill, output
 from testbed.redfish import link
 
 from .lab import Lab
 from .server import MANAGER, PASSWORD, USERNAME, Server
-from .shell import Shell, new_host_key, public_line
 
 # The attach command in the profile for HPE.
 VENDOR_COMMAND = "vsp"
@@ -19,7 +19,7 @@ VENDOR_COMMAND = "vsp"
 
 def server_with_shell(lab: Lab) -> tuple[Server, Shell]:
     server = Server(lab)
-    shell = Shell(server, VENDOR_COMMAND)
+    shell = Shell(lab, server.address, (USERNAME, PASSWORD), VENDOR_COMMAND)
     protocols = f"{MANAGER}/NetworkProtocol"
     server.reported["Manufacturer"] = "HPE"
     supported = {"ServiceEnabled": True, "ConnectTypesSupported": ["SSH", "IPMI"]}
@@ -82,7 +82,7 @@ def console_types_vendor_command(lab: Lab) -> None:
 
 def console_uses_port_and_command_of_node(lab: Lab) -> None:
     server, usual = server_with_shell(lab)
-    shell = Shell(server, "attach host 2")
+    shell = Shell(lab, server.address, (USERNAME, PASSWORD), "attach host 2")
     server.enroll(pinned(shell)).set(console_ssh_port=shell.port, console_ssh_command="attach host 2")
     with open_console(server, shell):
         check(shell.commands == ["attach host 2"], f"the BMC's shell got {shell.commands}")

@@ -14,6 +14,7 @@ SCENARIOS = [
     guide.guide,
     virtual.secure_boot,
     virtual.bios_by_network,
+    virtual.proxy_and_console,
     virtual.large_sectors,
 ]
 # The timer check fails on a busy host, and the rest is slow on an emulated processor.

@@ -2,13 +2,19 @@
 
 import json
 import re
+import shlex
 import socket
+import threading
 
 from testbed import web
+from testbed.bmc_shell import Shell
 from testbed.checks import check, check_contains
+from testbed.processes import run
+from testbed.redfish import ROOT, link
+from testbed.vm.lab import Lab
 from testbed.vm.qemu import Machine, cd, tap
 
-from .server import DEPLOY, ERASE, MAC, SERIAL, SPARE, UUID, Bench, Server
+from .server import BOOT, DEPLOY, ERASE, LOGIN, MAC, SERIAL, SPARE, UUID, Bench, Server
 
 HOST = "10.0.7.5"
 BMC = "10.0.7.1"
@@ -88,6 +94,57 @@ def _discover() -> None:
         sender.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
         sender.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"lan")
         sender.sendto(message + bytes.fromhex("63825363350101ff"), ("255.255.255.255", 67))
+
+
+def proxy_and_console(bench: Bench) -> None:
+    """A UEFI machine boots by network beside another DHCP server, and its console is read by SSH."""
+    server = Virtual(bench, "uefi", "virtio-blk-pci")
+    _serve_dhcp_from_another_host(bench.lab)
+    key = shlex.quote(f"console_ssh_hostkey={_serve_console(server).host_key}")
+    before = server.state()
+    result = server.qualify(f"{BOOT} --network-boot proxy --driver-info {key} --driver-info console_ssh_command=sol")
+    print(result.expect().page)
+    check(result.rows()["console"] == "ok", "the console was not read")
+    check("DHCPACK" not in result.files["logs/dnsmasq.log"], "the proxy has assigned an address")
+    server.expect_state(before)
+
+
+def _serve_dhcp_from_another_host(lab: Lab) -> None:
+    run("ip", "link", "add", "name", "switch", "type", "bridge")
+    run("ip", "address", "flush", "dev", "lan")
+    lab.configure("switch", f"{HOST}/24", f"{BMC}/24")
+    script = f"""
+        ip link add name own type veth peer name uplink netns $PPID
+        ip address add 10.0.7.2/24 dev own
+        ip link set dev own up
+        exec dnsmasq --no-daemon --conf-file=/dev/null --port=0 --no-ping --leasefile-ro --{DHCP}
+    """
+    lab.serve("dnsmasq", ["unshare", "--net", "sh", "-ec", script])
+    lab.wait_until(lambda: "IP range" in lab.log("dnsmasq"), "dnsmasq to start")
+    for port in "lan", "uplink":
+        run("ip", "link", "set", "dev", port, "master", "switch", "up")
+
+
+def _serve_console(server: Virtual) -> Shell:
+    shell = Shell(server.lab, BMC, LOGIN, "sol")
+    manager = f"{ROOT}/Managers/1"
+    console = {"ServiceEnabled": True, "ConnectTypesSupported": ["SSH"]}
+    server.bmc.extra[manager] = {"SerialConsole": console, "NetworkProtocol": link(f"{manager}/NetworkProtocol")}
+    server.bmc.extra[f"{manager}/NetworkProtocol"] = {"SSH": {"ProtocolEnabled": True, "Port": shell.port}}
+    ended = threading.Event()
+    server.lab.callback(ended.set)
+    (server.lab.dir / "console.log").touch()
+
+    def copy() -> None:
+        count = 0
+        while not ended.wait(0.2):
+            lines = server.machine.console().split("\n")[:-1]
+            for line in lines[count:]:
+                shell.print(line)
+            count = len(lines)
+
+    threading.Thread(target=copy, daemon=True).start()
+    return shell
 
 
 def large_sectors(bench: Bench) -> None:

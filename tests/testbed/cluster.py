@@ -1,9 +1,9 @@
 """A cluster of real processes, with simulated machines.
 
-    with Cluster(members=3) as cluster:
-        cluster.start_all(conductor={"power_sync": {"interval_seconds": 0}})
-        cluster.cli("node", "create", "--name=one", "--driver=fake")
-        assert cluster.rest("GET", "/v1/nodes/one")["name"] == "one"
+with Cluster(members=3) as cluster:
+    cluster.start_all(conductor={"power_sync": {"interval_seconds": 0}})
+    cluster.cli("node", "create", "--name=one", "--driver=fake")
+    assert cluster.rest("GET", "/v1/nodes/one")["name"] == "one"
 """
 
 import json

@@ -25,3 +25,14 @@ need_programs() {
     BESSEMER_BIN=$(cd "$root" && cargo build --locked && realpath "${CARGO_TARGET_DIR:-target}/debug")
     export BESSEMER_BIN
 }
+
+# need_bmc_shell: installs what testbed.bmc_shell needs, and sets `python` to its interpreter.
+need_bmc_shell() {
+    local asyncssh=2.24.1 cryptography=51.0.1
+    # shellcheck disable=SC2034 # The caller runs it.
+    python=$(timeout 600 "$root/tests/ironic/environment" "asyncssh-$asyncssh-$cryptography" \
+        "asyncssh==$asyncssh" "cryptography==$cryptography")/python
+    need ssh:openssh-client
+    # This AsyncSSH imports DSA, which cryptography has deprecated.
+    export PYTHONWARNINGS="ignore:DSA is deprecated"
+}

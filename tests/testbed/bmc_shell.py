@@ -7,7 +7,7 @@ from typing import Any
 
 import asyncssh
 
-from .server import PASSWORD, USERNAME, Server
+from .processes import Processes
 
 PROMPT = "</>bmc-> "
 
@@ -23,8 +23,8 @@ def public_line(key: Any) -> str:
 class Shell:
     """The machine responds to each line at its console with `machine got LINE`."""
 
-    def __init__(self, server: Server, attach_command: str) -> None:
-        self.password = PASSWORD
+    def __init__(self, lab: Processes, host: str, login: tuple[str, str], attach_command: str) -> None:
+        self.username, self.password = login
         # The passwords that clients have sent, and the lines that they have typed at the prompt.
         self.passwords: list[str] = []
         self.commands: list[str] = []
@@ -34,8 +34,8 @@ class Shell:
         self.host_key = public_line(key)
         self._loop = asyncio.new_event_loop()
         threading.Thread(target=self._loop.run_forever, daemon=True).start()
-        listener = asyncio.run_coroutine_threadsafe(self._listen(server.address, key), self._loop).result()
-        server.lab.callback(self._loop.call_soon_threadsafe, listener.close)
+        listener = asyncio.run_coroutine_threadsafe(self._listen(host, key), self._loop).result()
+        lab.callback(self._loop.call_soon_threadsafe, listener.close)
         self.port: int = listener.get_port()
 
     def print(self, line: str) -> None:
@@ -52,7 +52,7 @@ class Shell:
 
             def validate_password(self, username: str, password: str) -> bool:
                 shell.passwords.append(password)
-                return (username, password) == (USERNAME, shell.password)
+                return (username, password) == (shell.username, shell.password)
 
         return await asyncssh.listen(host, 0, server_factory=Login, server_host_keys=[key], process_factory=self._serve)
 
