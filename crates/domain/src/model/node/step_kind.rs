@@ -31,7 +31,6 @@ macro_rules! step_kinds {
         }
 
         impl Step {
-            /// What it does.
             #[must_use]
             pub fn kind(&self) -> StepKind<'_> {
                 match self {
