@@ -16,7 +16,8 @@ mc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02 persist_sdr
 mc_enable 0x20
 ";
 
-/// A BMC on loopback: user `admin`, cipher suite 3, which is the best that it has.
+/// A BMC on loopback: the users `admin` and `viewer`, who may only read, and cipher suite 3, which
+/// is the best that it has.
 #[derive(Debug)]
 pub struct IpmiSimulator {
     /// OpenIPMI's `ipmi_sim`.
@@ -55,7 +56,8 @@ impl IpmiSimulator {
              endlan\n\
              chassis_control \"{chassis} 0x20\"\n\
              sol \"tcp:{}\" 115200\n\
-             user 2 true \"admin\" \"{password}\" admin 10 md5\n",
+             user 2 true \"admin\" \"{password}\" admin 10 md5\n\
+             user 3 true \"viewer\" \"{password}\" user 10 md5\n",
             serial_port.local_addr()?
         );
         let (lan, commands) = (file("lan.conf", &lan)?, file("commands", COMMANDS)?);

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use bessemer_proto::v1::{CreateNodeRequest, DeploymentSpec, Node, NodeSpec};
+use bessemer_proto::v1::{CreateNodeRequest, DeploymentSpec, Node, NodeSpec, PowerState};
 use bessemer_testkit::{Cluster, IpmiSimulator, Options, binary, free_port, prost_struct, verb};
 use tempfile::TempDir;
 use uuid::Uuid;
@@ -223,4 +223,37 @@ async fn a_machine_runs_from_a_kernel_that_it_boots_over_the_network() {
     cluster.until_state(NAME, "available").await.unwrap();
     let script = site.script(&format!("?mac={ADDRESS}"));
     assert!(script.contains("boots from its disk"), "{script}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn observation_works_with_a_read_only_account() {
+    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let machine = cluster.home().join("machine");
+    let bmc = assemble(&cluster, &machine, "");
+    fs::write(machine.join("power"), "1").unwrap();
+    let run = |line: &str, status| {
+        let output = cluster.bessemer(&[1], &line.split(' ').collect::<Vec<_>>()).unwrap();
+        assert_eq!(output.status.code(), Some(status), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    let info = [
+        "ipmi_address=127.0.0.1",
+        &format!("ipmi_port={}", bmc.port),
+        "ipmi_username=viewer",
+        "ipmi_password=secret",
+        "ipmi_priv_level=USER",
+        "ipmi_cipher_suite=3",
+        "observe_only=true",
+    ]
+    .join(" --driver-info ");
+    run(
+        &format!("node create --name {NAME} --driver ipmi --port {ADDRESS} --driver-info {info}"),
+        0,
+    );
+    run(&format!("node manage {NAME} --wait"), 0);
+    let node = cluster.until_state(NAME, "manageable").await.unwrap();
+    assert_eq!(node.status.unwrap().power_state(), PowerState::On);
+    assert!(run(&format!("node power off {NAME}"), 2).contains("observe_only"));
+    assert!(!machine.join("orders.log").exists());
 }

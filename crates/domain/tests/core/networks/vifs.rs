@@ -59,3 +59,13 @@ fn next_lessee_does_not_get_an_earlier_vif() {
     run_deploy(&mut world);
     assert_eq!(reason(&world), "NETWORK_NOT_CONFIGURED");
 }
+
+#[test]
+fn observed_system_keeps_its_vifs() {
+    let mut world = site();
+    add_deployed(&mut world);
+    world.update(FieldChange::DriverInfoKey("observe_only".into(), Some(true.into()))).unwrap();
+    let refusal = world.send(CommandBody::DetachVif { node: world.subject, id: "a".to_owned() });
+    assert!(refusal.unwrap_err().to_string().contains("observe_only"));
+    assert_eq!(applied(&world), "tenant: 52:54:00:00:00:02: VIF a");
+}
