@@ -103,7 +103,7 @@ impl Reconciler<'_> {
         }
     }
 
-    /// Marks the objects of manifests for which nothing else is to be done.
+    /// Records the origin of manifest objects that need no other change.
     pub(super) async fn record_origins(&self, wanted: &Wanted) -> Result<(), Failure> {
         for machine in wanted.machines.iter().filter(|it| !it.origin.is_empty()) {
             let request = GetNodeRequest { node: machine.name.clone(), ..Default::default() };

@@ -107,7 +107,7 @@ impl Source {
 }
 
 impl Ironic {
-    /// Agrees on a microversion.
+    /// Negotiates the microversion.
     async fn negotiate(self) -> Result<Self, Failure> {
         let root = self.get("/").await?;
         let newest = root["default_version"]["version"]
@@ -127,7 +127,7 @@ impl Ironic {
         let (mut all, mut marker) = (Vec::new(), String::new());
         let mut has_more = self.version >= since;
         while has_more {
-            // The `next` link may name a host that only Ironic's own network knows.
+            // The `next` link may name a host that resolves only in Ironic's own network.
             let separator = if path.contains('?') { '&' } else { '?' };
             let mut page =
                 self.get(&format!("/v1/{path}{separator}limit={PAGE_SIZE}{marker}")).await?;
@@ -148,7 +148,7 @@ impl Ironic {
         Ok(all)
     }
 
-    /// Ironic leaves child nodes out unless it is asked for them.
+    /// Lists all nodes, including child nodes, which Ironic omits by default.
     pub(super) async fn nodes(&self) -> Result<Vec<Value>, Failure> {
         self.list(
             if self.version >= 83 { "nodes/detail?include_children=true" } else { "nodes/detail" },

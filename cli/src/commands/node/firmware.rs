@@ -25,7 +25,7 @@ const FIRMWARE: View<NodeFirmware> = View {
         };
         let components = it.components.iter().map(|part| format!("{} {}", part.name, part.version));
         vec![
-            ("Told", quantity::instant(it.at.as_ref())),
+            ("Reported", quantity::instant(it.at.as_ref())),
             ("Components", lines(components)),
             ("Secure boot", secure_boot.to_owned()),
             ("BIOS settings", lines(settings(it))),

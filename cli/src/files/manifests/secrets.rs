@@ -11,7 +11,7 @@ use crate::failure::Failure;
 /// The values of one Secret.
 pub(super) type Values = BTreeMap<String, Vec<u8>>;
 
-/// By name, then by namespace, which is empty where a Secret names none.
+/// Keyed by name, then by namespace, which is empty if the Secret has none.
 #[derive(Debug, Default)]
 pub(super) struct Secrets(BTreeMap<String, BTreeMap<String, Values>>);
 

@@ -24,70 +24,65 @@ use super::addresses;
 use super::pki::Pki;
 use crate::failure::Failure;
 
-/// Any free port of this machine, unreachable from others.
+/// Any free port on the loopback interface.
 const EPHEMERAL: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-/// Simulated machines boot in milliseconds: an agent that is gone is missed soon.
+/// Short timeouts, because simulated machines boot in milliseconds.
 const AGENT_LIMITS: AgentLimits = AgentLimits { boot_seconds: 30, silence_seconds: 15 };
 
-/// Agents that write images at once. All of them and the cache share the threads that this process has for blocking
-/// work, 512; an agent takes several for as long as it writes, and as many agents as a production conductor drives would
-/// leave none to read from the cache with.
+/// The maximum number of agents that write images concurrently. The agents and the cache share this
+/// process's 512 blocking threads. Each agent holds several while it writes, so a production
+/// conductor's limit would starve the cache.
 const DEPLOYS_AT_ONCE: NonZeroUsize = NonZeroUsize::new(32).expect("is not zero");
 
-/// How long an election and a registration may take on a machine that is busy building.
+/// The timeout for election and registration, long enough for a host under build load.
 const READY_LIMIT: Duration = Duration::from_secs(30);
 
-/// How often it is looked whether the cluster is ready.
+/// The interval between readiness checks.
 const READY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// What the cluster is made of.
 #[derive(Debug)]
 pub(crate) struct ClusterConfig {
-    /// Where everything is kept.
     pub data_dir: PathBuf,
-    /// Where the first member listens, if that is to be other than usual or as before.
+    /// The first member's address. Defaults to the saved address, or else the standard one.
     pub listen: Option<SocketAddr>,
-    /// How many members there are, if that is to be other than 1 or as before.
+    /// The number of members. Defaults to the saved number, or else 1.
     pub members: Option<usize>,
-    /// Where the first member serves the dashboard, if it does.
+    /// The address on which the first member serves the dashboard.
     pub dashboard: Option<SocketAddr>,
-    /// Where it serves Ironic's REST API, if it does.
+    /// The address on which the first member serves Ironic's REST API.
     pub rest: Option<SocketAddr>,
-    /// Where events are published, if anywhere.
+    /// The NATS server to which events are published.
     pub nats: Option<String>,
-    /// What starts the agents of simulated machines.
+    /// Starts the agents of simulated machines.
     pub agents: AgentRunner,
-    /// Whether all of it speaks TLS, by an authority of its own in the data directory.
+    /// Whether all services use TLS, with a private CA in the data directory.
     pub tls: bool,
 }
 
 /// A running cluster.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    /// The members.
     pub api_urls: Vec<String>,
-    /// Where prepared images are served.
     pub image_cache_url: String,
-    /// Where the dashboard is served, if it is.
     pub dashboard_url: Option<String>,
-    /// The certificates and the token of who runs it, with TLS.
+    /// The certificates and the operator's token, if TLS is enabled.
     pub pki: Option<Pki>,
     stop: CancellationToken,
     services: JoinSet<Result<(), Failure>>,
 }
 
 impl Cluster {
-    /// Starts all services. They stop when `stop` is cancelled, and cancel it when one of them fails.
+    /// Starts all services. They stop when `stop` is cancelled, and cancel it if one fails.
     pub(crate) async fn start(
         config: ClusterConfig,
         stop: CancellationToken,
     ) -> Result<Self, Failure> {
-        // First of all: an address is kept once it is bound, and would be refused at every start from then on.
+        // Validate before binding: a bound address is saved, and would fail every later start.
         exposed(&config, config.listen)?;
         let data_dir = &config.data_dir;
         std::fs::create_dir_all(data_dir).map_err(|error| {
-            Failure::refused(format!("cannot make {}: {error}", data_dir.display()))
+            Failure::refused(format!("cannot create {}: {error}", data_dir.display()))
         })?;
         let listeners = addresses::bind(data_dir, config.listen, config.members).await?;
         let members = members(&listeners)?;
@@ -101,7 +96,7 @@ impl Cluster {
         };
         let api_urls: Vec<_> =
             members.iter().map(|member| format!("{scheme}://{}", member.address)).collect();
-        // Dropped on every way out of here but the last, so that what was started is stopped again.
+        // Stops the services already started if this function returns early.
         let guard = stop.clone().drop_guard();
         let mut services = JoinSet::new();
 
@@ -148,7 +143,7 @@ impl Cluster {
         Ok(Self { api_urls, image_cache_url, dashboard_url, pki, stop, services })
     }
 
-    /// A client of all members, for who runs it.
+    /// A client of all members, with the operator's credentials.
     pub(crate) fn client(&self, actor: &str) -> Result<Client, Failure> {
         let transport = match &self.pki {
             None => Transport::plain(),
@@ -173,14 +168,16 @@ impl Cluster {
         })
     }
 
-    /// Waits until everything has stopped: after the token was cancelled, or because a service failed.
+    /// Waits until all services have stopped, after cancellation or the failure of one.
     pub(crate) async fn stopped(mut self) -> Result<(), Failure> {
         let mut result = Ok(());
         while let Some(ended) = self.services.join_next().await {
-            let was_told_to = self.stop.is_cancelled();
+            let was_cancelled = self.stop.is_cancelled();
             self.stop.cancel();
             let ended = match ended {
-                Ok(Ok(())) if !was_told_to => Err(Failure::failed("a service ended by itself")),
+                Ok(Ok(())) if !was_cancelled => {
+                    Err(Failure::failed("a service exited unexpectedly"))
+                }
                 Ok(ended) => ended,
                 Err(panic) => Err(broken(&panic)),
             };
@@ -191,7 +188,7 @@ impl Cluster {
     }
 }
 
-/// Where simulated machines have their disks: each in a directory named after its node's id.
+/// The directory of the simulated machines' disks, with a subdirectory for each node id.
 pub(crate) fn machines_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("machines")
 }
@@ -206,13 +203,13 @@ fn members(listeners: &[TcpListener]) -> Result<Vec<Member>, Failure> {
         .collect()
 }
 
-/// The addresses at which others could reach it: refused without TLS.
+/// Returns the non-loopback addresses. Fails if there are any and TLS is disabled.
 fn exposed(
     config: &ClusterConfig,
     members: impl IntoIterator<Item = SocketAddr>,
 ) -> Result<Vec<SocketAddr>, Failure> {
-    let faces = [config.dashboard, config.rest].into_iter().flatten();
-    let open = members.into_iter().chain(faces).filter(|address| !address.ip().is_loopback());
+    let frontends = [config.dashboard, config.rest].into_iter().flatten();
+    let open = members.into_iter().chain(frontends).filter(|address| !address.ip().is_loopback());
     let open: Vec<_> = open.collect();
     match open.first() {
         Some(address) if !config.tls => Err(Failure::refused(format!(
@@ -269,7 +266,7 @@ fn conductor(
     }
 }
 
-/// Everything on this machine that its user can read may be an image: it is the user who runs the cache.
+/// Allows any readable local file as an image, because the cache runs as the invoking user.
 fn image_cache(data_dir: &Path) -> bessemer_image_cache::Config {
     bessemer_image_cache::Config {
         data_dir: data_dir.join("image-cache"),

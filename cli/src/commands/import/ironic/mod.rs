@@ -25,7 +25,7 @@ use crate::files::inventory::node::{self, is_empty, message};
 use crate::output::{escaped, print};
 use crate::session::Session;
 
-/// Nodes that are verified at a time.
+/// The number of nodes that are verified concurrently.
 const AT_ONCE: usize = 32;
 
 const PORT: [&str; 12] = [
@@ -179,7 +179,7 @@ impl Import {
                 run.lost(kind, &item, "create it with `bessemer volume`")?;
             }
         }
-        // Reading them takes an admin's rights.
+        // Reading inspection rules requires the admin role.
         for rule in
             ironic.list("inspection_rules", "inspection_rules", 96).await.unwrap_or_default()
         {
@@ -213,7 +213,7 @@ impl Import {
 }
 
 impl Run<'_> {
-    /// Creates the nodes, then what belongs to them, and then brings them to their states.
+    /// Creates the nodes and their dependent resources, then moves each node to its target state.
     async fn nodes(&self, nodes: &[Value], parts: [(&str, &[Value]); 3]) -> Result<(), Failure> {
         let mut copied = Vec::new();
         for item in nodes {
