@@ -17,7 +17,7 @@ use crate::{Client, Error};
 /// respond.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same for RPCs that wait for BMCs, or work through the whole fleet.
+/// The attempt timeout for RPCs that wait for BMCs or process the whole fleet.
 const SLOW_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// The bounds of the backoff between rounds.
