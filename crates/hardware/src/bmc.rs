@@ -301,7 +301,7 @@ pub trait Bmc: Debug + Send + Sync {
         Box::pin(async { Ok(self.firmware().await?.version(component).map(str::to_owned)) })
     }
 
-    /// A description of the firmware update that is being written, whoever has started it.
+    /// Describes the firmware update in progress, including one that another client started.
     fn running_update(&self) -> Outcome<'_, Option<String>> {
         Box::pin(std::future::ready(Ok(None)))
     }

@@ -1,6 +1,6 @@
 //! A serial console by SSH to the BMC, through the program `ssh`.
 //!
-//! Whoever has this console can leave it for the BMC's own shell, so it is for operators only.
+//! A user of this console can escape to the BMC's own shell, so it is for operators only.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};

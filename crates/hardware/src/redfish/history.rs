@@ -1,4 +1,4 @@
-//! The record of a BMC's earlier responses, by which a refusal is judged.
+//! Tracks a BMC's earlier responses, to classify an error as transient or permanent.
 //!
 //! A BMC that has just restarted responds with 401, 404 or a redirect before its service is ready.
 
@@ -17,7 +17,7 @@ const LOGIN_PAUSES: [Duration; 2] = [Duration::from_secs(30), Duration::from_sec
 /// After the final rejection, no login is sent for this long. A failed plan's power-off follows.
 const LOGIN_HOLD: Duration = Duration::from_secs(30);
 
-/// Bounds the memory that a BMC with ever new paths can take.
+/// Bounds memory use if a BMC keeps generating new paths.
 const PATHS_MAX: usize = 1000;
 
 /// A login that must not be sent now.
@@ -38,7 +38,7 @@ pub(super) struct History {
     was_login_accepted: bool,
     login_rejections: usize,
     next_login_at: Option<Instant>,
-    /// The transient refusal of a session, because of which basic authentication is being tried.
+    /// The transient session error that caused the fallback to basic authentication.
     pub(super) session_refusal: Option<String>,
     pub(super) refuses_basic: bool,
 }
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn login_that_has_worked_is_sent_three_times_far_apart() {
+    fn retries_known_good_login_twice_with_backoff() {
         let start = Instant::now();
         let mut history = History::default();
         history.note_login_accepted();
@@ -119,14 +119,14 @@ mod tests {
     }
 
     #[test]
-    fn login_that_has_never_worked_is_final_and_can_be_repeated_by_the_operator() {
+    fn rejects_unproven_login_but_allows_manual_retry() {
         let mut history = History::default();
         assert_eq!(history.note_login_rejected(Instant::now()), LoginState::Rejected);
         assert_eq!(history.login_state(Instant::now()), None);
     }
 
     #[test]
-    fn only_a_served_path_is_awaited_and_only_for_minutes() {
+    fn awaits_only_previously_served_paths_until_timeout() {
         let start = Instant::now();
         let mut history = History::default();
         history.note_served("/system", true);

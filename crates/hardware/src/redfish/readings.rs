@@ -13,7 +13,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 struct Latest {
-    /// By the BMC's address and the path.
+    /// Keyed by BMC address and path.
     resources: HashMap<(String, String), Resource>,
     active_at: Option<Instant>,
 }

@@ -92,12 +92,13 @@ impl Service {
         }
     }
 
-    /// The time for a change to show: `usual`, or more for a node with a longer request timeout.
+    /// The timeout for a change to take effect: `usual`, or more for a node with a longer request
+    /// timeout.
     pub(super) fn change_timeout(&self, usual: Duration) -> Duration {
         usual.max(self.request_timeout)
     }
 
-    /// The BMC's address, as errors name it.
+    /// The BMC's address, for error messages.
     pub(super) fn address(&self) -> String {
         self.origin.as_str().trim_end_matches('/').to_owned()
     }
