@@ -19,7 +19,7 @@ const CACHE_MAX_PAGES: u64 = 64;
 pub(super) struct Pages {
     what: &'static str,
     page_bytes: u64,
-    /// By offset in the file.
+    /// Keyed by file offset.
     cache: Mutex<VecDeque<(u64, Arc<[u8]>)>>,
 }
 

@@ -123,7 +123,7 @@ impl Gpt {
     /// damaged. `None` when neither is valid. `read_at` is as for [`super::Table::read`].
     ///
     /// # Errors
-    /// Those of `read_at`.
+    /// Propagates errors from `read_at`.
     pub fn read<E>(
         disk: Geometry,
         read_at: impl Fn(&mut [u8], u64) -> Result<(), E>,

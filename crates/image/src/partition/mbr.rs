@@ -60,7 +60,7 @@ impl Mbr {
     /// [`super::Table::read`].
     ///
     /// # Errors
-    /// Those of `read_at`.
+    /// Propagates errors from `read_at`.
     pub fn read<E>(
         disk: Geometry,
         read_at: impl Fn(&mut [u8], u64) -> Result<(), E>,
@@ -105,7 +105,7 @@ impl Mbr {
     /// The partitions inside the extended ones, in the order of their chain. `read_at` is as for [`super::Table::read`].
     ///
     /// # Errors
-    /// Those of `read_at`.
+    /// Propagates errors from `read_at`.
     pub fn logical_partitions<E>(
         &self,
         disk: Geometry,

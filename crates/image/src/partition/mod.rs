@@ -66,7 +66,7 @@ impl Table {
     /// byte offset, and is never called beyond the disk's end.
     ///
     /// # Errors
-    /// Those of `read_at`.
+    /// Propagates errors from `read_at`.
     pub fn read<E>(
         disk: Geometry,
         read_at: impl Fn(&mut [u8], u64) -> Result<(), E>,
