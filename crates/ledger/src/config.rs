@@ -20,7 +20,7 @@ const BACKOFF: &str = "50ms 100ms ...1s";
 /// The batch size for purging the log before a snapshot.
 const PURGE_ENTRIES: u64 = 1024;
 
-/// A leader is gone when nothing was heard for so many of the longest election timeouts.
+/// A leader is considered lost after this many maximum election timeouts without a message.
 const SILENT_TIMEOUTS: u32 = 4;
 
 /// A member's ledger settings. [`Config::new`] gives the defaults.
