@@ -36,7 +36,7 @@ const HTTP_HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The idle timeout of an HTTP connection: longer than the minute after which most clients and proxies close it.
 const HTTP_IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// The same two for gRPC, whose clients connect before they have a call.
+/// The header and idle timeouts for gRPC, whose clients connect ahead of their first call.
 const GRPC_HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 const GRPC_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
