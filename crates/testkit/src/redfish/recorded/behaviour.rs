@@ -1,4 +1,4 @@
-//! What BMCs do that a recording of their resources does not show.
+//! BMC behaviour that a recording of resources does not capture.
 
 use std::collections::BTreeSet;
 

@@ -14,7 +14,7 @@ impl Recorded {
         &self.tree.follow(&self.system()["Bios"])["Attributes"]
     }
 
-    /// The resource that takes changes of them.
+    /// The resource that accepts changes to the BIOS settings.
     fn bios_settings(&self) -> String {
         let bios = target(&self.system()["Bios"]);
         let settings = target(&self.tree.get(&bios)["@Redfish.Settings"]["SettingsObject"]);

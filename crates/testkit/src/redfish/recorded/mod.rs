@@ -28,14 +28,12 @@ const PAGE_MEMBERS: usize = 3;
 /// A refusal with status 400, or the response.
 type Handled = Result<Reply, String>;
 
-/// The state of such a BMC.
+/// The state of a BMC that is simulated from a recording.
 #[derive(Debug)]
 pub struct Recorded {
-    /// Its resources.
     pub tree: Tree,
     /// The vendor's behaviours that the tree does not show.
     pub behaviours: BTreeSet<Behaviour>,
-    /// Its further behaviours.
     pub quirks: BTreeSet<Quirk>,
     /// The path of the system that boots.
     pub system: String,
@@ -62,7 +60,6 @@ enum Job {
 }
 
 impl Recorded {
-    /// The BMC of a tree.
     #[must_use]
     pub fn new(tree: Tree) -> Self {
         let root = tree.get("/redfish/v1");

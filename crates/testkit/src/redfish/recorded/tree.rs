@@ -12,7 +12,7 @@ pub(super) fn key(path: &str) -> String {
     path.trim_end_matches('/').to_ascii_lowercase()
 }
 
-/// The path that a link leads to; empty if it is none.
+/// The target path of a link; empty if the value is not a link.
 #[must_use]
 pub fn target(link: &Value) -> String {
     link["@odata.id"].as_str().unwrap_or_default().to_owned()
@@ -26,7 +26,7 @@ impl Tree {
     /// Parses a JSON object that maps paths to bodies, as `bessemer bmc probe --record` writes it.
     ///
     /// # Errors
-    /// When it is none.
+    /// If the input is not a JSON object.
     pub fn parse(json: &[u8]) -> anyhow::Result<Self> {
         let resources: BTreeMap<String, Value> = serde_json::from_slice(json)?;
         Ok(Self(resources.into_iter().map(|(path, body)| (key(&path), body)).collect()))
