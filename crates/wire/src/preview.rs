@@ -9,7 +9,7 @@ use crate::{inventory, quantity, redact};
 /// The titles of [`disk_rows`].
 pub const DISK_COLUMNS: [&str; 5] = ["Disk", "Will be", "Size", "Model", "Serial"];
 
-/// `node` is as it is before the order.
+/// `node` is the record before the order is applied.
 #[must_use]
 pub fn to_proto(preview: Preview, node: v1::Node) -> v1::OrderPreview {
     let mut message = v1::OrderPreview::default();

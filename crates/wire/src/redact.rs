@@ -1,7 +1,8 @@
 //! Removes secrets that are not under a secret's key: logins and tokens in URLs, config drives, and BIOS passwords.
 //!
-//! [`crate::mask`] hides values from everybody, and restores them on the way in. What is removed here cannot be restored, so it
-//! is removed only for those who write nothing back: readers, logs, pages and support bundles.
+//! [`crate::mask`] hides values from all callers, and restores them in requests. Redacted values
+//! cannot be restored, so redaction applies only to output that is never written back: responses to
+//! readers, logs, pages and support bundles.
 
 use bessemer_domain::model::node::JsonMap;
 pub use bessemer_text::redact::{markup, text, without_login};
