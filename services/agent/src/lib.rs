@@ -70,7 +70,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), RunError
 /// [`run`], for an agent that has the machine to itself.
 ///
 /// # Errors
-/// Those of [`run`].
+/// See [`run`].
 pub async fn run_on_host(
     config: Config,
     host: HostConfig,

@@ -92,7 +92,7 @@ mod tests {
         };
         let partition = Esp::from(partition);
         let entry = encode("os", "EFI/os/a.efi", &partition, 512);
-        // By `efibootmgr --create --disk DISK --part 1 --label os --loader '\EFI\os\a.efi'`.
+        // From `efibootmgr --create --disk DISK --part 1 --label os --loader '\EFI\os\a.efi'`.
         let expected = "01000000" // active
             .to_owned()
             + "4e00" // length of the path
