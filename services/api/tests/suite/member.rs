@@ -87,7 +87,7 @@ impl Running {
                 running.client.get_status(v1::GetStatusRequest {}).await.unwrap().revision > 0
             })
             .await;
-        // So that no test sees the member record its settings.
+        // Wait until the member has recorded its settings, so that no test races with that.
         running
             .wait_for("the lease setting", async || {
                 let recorded = running

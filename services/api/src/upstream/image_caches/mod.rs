@@ -336,7 +336,7 @@ fn refusal(status: &Status, image: &v1::ImageSpec) -> Invalid {
     )
 }
 
-/// Of the images that the caches have under one name, the one that was given it last.
+/// Picks the most recently named image among those that share a name across the caches.
 fn last_named(images: Vec<v1::Image>) -> Option<v1::Image> {
     let times = |image: &v1::Image| {
         [image.named_at, image.prepared_at].map(|at| at.map(|at| (at.seconds, at.nanos)))
