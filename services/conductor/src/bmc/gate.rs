@@ -22,7 +22,7 @@ use super::storage::Protected;
 use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
 
-/// Makes the client for a node's BMC.
+/// Creates the client for a node's BMC.
 pub(crate) trait Drivers: Send + Sync {
     fn machine(
         &self,
@@ -42,7 +42,7 @@ pub(crate) enum Medium {
     Unknown,
 }
 
-/// The only way to the BMC of a node.
+/// All access to a node's BMC goes through this type.
 #[derive(Clone)]
 pub(crate) struct Gate {
     pub(super) cluster: Cluster,
@@ -117,7 +117,7 @@ impl Bmc<'_> {
             .look(|state| state.node(self.node).is_some_and(|node| test(&node.spec)))
     }
 
-    /// Fails unless the BMC reports the node's machine, and the node holds that.
+    /// Fails unless the BMC reports the node's machine and the node is that machine's holder.
     pub(crate) async fn confirm(&self) -> Result<(), BmcError> {
         Box::pin(identity::confirm_holder(self.cluster, self.node, self.epoch, &*self.machine))
             .await
@@ -132,7 +132,7 @@ impl Bmc<'_> {
         }
     }
 
-    /// Made for each call, because an address can move between two attempts.
+    /// Obtained for each call, because an address can move to another machine between attempts.
     async fn permit(&self) -> Result<Permit<'_>, BmcError> {
         self.permit_for(Unidentified::Refused).await
     }
@@ -196,7 +196,7 @@ impl Bmc<'_> {
         })
     }
 
-    /// Takes the announced interruption back if the BMC has refused the plan's first call.
+    /// Retracts the recorded interruption if the BMC has refused the plan's first call.
     async fn note_refusal(
         &self,
         is_first: bool,
@@ -358,7 +358,7 @@ impl Bmc<'_> {
         Ok(self.machine.eject_media(mark.as_deref(), &|| permit.entitled()).await?)
     }
 
-    /// The time that one request may take. Every limit around requests follows it.
+    /// The timeout of one request, from which the enclosing timeouts are derived.
     pub(crate) fn request_timeout(&self) -> Duration {
         self.machine.request_timeout()
     }

@@ -52,7 +52,7 @@ impl Boots {
         contacts::recent(&node.to_string(), within).into_iter().chain(of_members).collect()
     }
 
-    /// Tells a member how far a download has come, unless one was told just now.
+    /// Reports a download's progress to a member. Reports are rate-limited.
     pub(super) fn report_download(&self, node: NodeId, name: &str, (end, size): (u64, u64)) {
         let text = RemoteDownload { name: name.to_owned(), end, size }.to_string();
         let mut remote = self.remote();

@@ -92,11 +92,11 @@ pub(crate) async fn keep_lease(
         }
     }
     lease.send_replace(OwnLease::default());
-    let farewell = heartbeats.cluster.proposer.propose(CommandBody::UnregisterConductor {
+    let unregistration = heartbeats.cluster.proposer.propose(CommandBody::UnregisterConductor {
         conductor: heartbeats.cluster.own.id.clone(),
         incarnation: heartbeats.cluster.own.incarnation,
     });
-    if timeout(SHUTDOWN_TIMEOUT, farewell).await.is_err() {
+    if timeout(SHUTDOWN_TIMEOUT, unregistration).await.is_err() {
         tracing::warn!("stopped without unregistering; others take over when the lease runs out");
     }
 }

@@ -82,7 +82,7 @@ pub(crate) fn config_drive_iso(
     Some(files.and_then(|files| build_volume(&files).map_err(|error| error.to_string())))
 }
 
-/// The same in Ironic's form: compressed with gzip, in base64.
+/// The config drive in Ironic's format: gzip-compressed and base64-encoded.
 pub(crate) fn encoded_config_drive(
     node: &Node,
     report_urls: &[String],

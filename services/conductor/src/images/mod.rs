@@ -105,7 +105,7 @@ struct Cache {
     url: String,
     channel: Channel,
     failed_at: Option<Instant>,
-    /// The same as a tracker, which says nothing about its preparations.
+    /// The cache's last failure as a tracker, which is independent of preparing images.
     tracker_failed_at: Option<Instant>,
 }
 

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kind_is_told_by_the_first_bytes() {
+    fn detects_kind_from_first_bytes() {
         let marked = |at, mark: &[u8]| [&vec![0; at], mark, &[0; 512]].concat();
         for (start, expected) in [
             (marked(257, b"ustar"), Some(Kind::Archive)),

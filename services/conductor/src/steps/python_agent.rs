@@ -23,7 +23,7 @@ fn suggested(context: &Context, job: &Job) -> Result<Option<PythonAgentRoot>, Fa
     })
 }
 
-/// Records the disk that the agent has just written, if it was told its id.
+/// Records the disk that the agent has just written, if the agent was given the disk's id.
 pub(super) async fn record_root(context: &Context, job: &Job) -> Result<(), Failure> {
     match suggested(context, job)?.and_then(|root| root.disk) {
         Some(disk) => observe(context, job, Observation::RootDisk(disk)).await,

@@ -16,7 +16,7 @@ use bessemer_domain::State;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_hardware::SerialConsole;
 use bessemer_proto::v1::conductor_console_service_server::ConductorConsoleService;
-use bessemer_proto::v1::console_request::Request as Asked;
+use bessemer_proto::v1::console_request::Request as ConsoleInput;
 use bessemer_proto::v1::console_response::Response as ConsoleMessage;
 use bessemer_proto::v1::{ConsoleOpened, ConsoleRequest, ConsoleResponse, OpenConsole};
 use bessemer_runtime::chain;
@@ -249,7 +249,7 @@ async fn carry(
     let told = |told| Ok(ConsoleResponse { response: Some(told) });
     let type_in = async {
         while let Ok(Some(ConsoleRequest { request })) = requests.message().await {
-            let Some(Asked::Typed(bytes)) = request else { continue };
+            let Some(ConsoleInput::Typed(bytes)) = request else { continue };
             heard.notify_one();
             if typed.write_all(&bytes).await.is_err() {
                 break;

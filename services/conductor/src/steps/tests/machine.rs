@@ -13,11 +13,11 @@ use super::world::World;
 /// Longer than a conductor waits for an agent that was connected before.
 pub(super) const BOOT_TIME: Duration = Duration::from_secs(183);
 
-/// What must not depend on an interruption.
+/// The machine state that an interruption must not affect.
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) is_on: bool,
-    /// What it has finished booting.
+    /// The system that has finished booting.
     pub(super) running: Option<String>,
     pub(super) boot_once: Option<String>,
     pub(super) boot_always: String,
@@ -30,7 +30,7 @@ pub(super) struct State {
     pub(super) pending: Vec<Change>,
     pub(super) upkeep: Option<Upkeep>,
     pub(super) writes: Writes,
-    /// Of its switch port, once that has been set.
+    /// The VLAN of the machine's switch port, once set.
     pub(super) vlan: Option<u16>,
 }
 
