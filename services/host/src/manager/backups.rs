@@ -95,7 +95,7 @@ pub(super) fn suffix(view: &View) -> String {
     format!("-{}-{}.backup", view.history, view.own.id)
 }
 
-/// Those since the latest restore, or if there are none, all.
+/// Lists the backups since the latest restore, or all backups if there are none since.
 async fn list_without_quorum(manager: &Manager, directory: &Path) -> Vec<Backup> {
     let history = format!("-{:.8}-", manager.record.lock().await.retirements.restoration);
     let mut all = block_in_place(|| list(directory, ".backup"));

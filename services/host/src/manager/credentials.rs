@@ -54,7 +54,7 @@ pub(super) fn generate(
     Ok(match credential {
         Credential::Authority => {
             let authority = Authority::for_site()?;
-            // By these comments, a restore tells whether a key is older than its backup.
+            // A restore uses these comments to determine whether a key is older than its backup.
             let earlier = plan::retirement::inherited_comments(&Secrets::read(&dirs.etc())?.ca_key);
             let key = format!("{earlier}# Rotation {id}\n{}", authority.key_pem());
             to_json(&(authority.certificate_pem(), key))

@@ -24,7 +24,7 @@ pub(crate) const ROLES: [Role; 4] = [Role::Admin, Role::Member, Role::Conductor,
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Renew {
-    /// Those of the site's authority that are not usable now, or expire soon.
+    /// Certificates from the site's CA that are unusable or expire soon.
     Due,
     All,
     /// All, without the names of an earlier host in these files.

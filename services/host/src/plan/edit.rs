@@ -18,7 +18,7 @@ const RAMDISK_DIR: &str = "ramdisk_dir";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Merge {
-    /// Those by which the host finds its cluster.
+    /// The keys that the host uses to find its cluster.
     Membership,
     /// All marked keys, and those that an older `init` did not write.
     Init { sets_ramdisk: bool },
