@@ -1,8 +1,9 @@
-//! Runs the documentation's commands in order: the README's tour against one cluster, the manual's pages against another.
+//! Runs the documentation's commands in order: the README's tour against one cluster, the manual's
+//! pages against another.
 //!
-//! A block of commands that cannot be run here says so, with the reason, in a comment before it that readers do not see:
-//! `<!-- not run: REASON -->`. `<!-- first: COMMANDS -->` holds what has to be so before a block: machines that are there, or what
-//! the text around it has told.
+//! An HTML comment before a command block controls the test. `<!-- not run: REASON -->` skips the
+//! block. `<!-- first: COMMANDS -->` sets up its preconditions, such as existing machines or steps
+//! that the surrounding text describes.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ use tokio::process::Command;
 
 use super::{Dev, said};
 
-/// Longest that a block may take: many nodes on a busy machine.
+/// The timeout of one block, long enough for many nodes on a busy host.
 const BLOCK_LIMIT: Duration = Duration::from_secs(180);
 
 /// The pages in `docs/` whose command blocks are run, in this order, against one cluster.
@@ -52,22 +53,22 @@ const GUIDE_PAGES: &[&str] = &[
     "guides/backup-and-restore.md",
 ];
 
-/// Steps of plug-ins that the guide speaks of.
+/// A plug-in with the steps that the guide mentions.
 const PLUGIN: &str = r#"#!/bin/sh
 case "$1" in
     describe) echo '{"steps": [{"name": "NAME", "args": {"version": {"type": "string"}}}]}' ;;
 esac
 "#;
 
-/// Commands as they stand in a document.
+/// A command block of a document.
 #[derive(Debug, Default)]
 struct Block {
-    /// Of its first line, from 1.
+    /// The 1-based number of the block's first line.
     line: usize,
     script: String,
-    /// What has to be so before.
+    /// Setup commands that run before the block.
     first: String,
-    /// Why it is not run.
+    /// The reason for skipping the block.
     not_run: Option<String>,
 }
 
@@ -96,7 +97,7 @@ fn pages_in(directory: &str) -> Vec<String> {
     pages
 }
 
-/// The blocks of commands. What begins with a TOML table or key is a configuration.
+/// Extracts the command blocks. A block that starts with a TOML table or key is configuration.
 fn blocks(text: &str) -> Vec<Block> {
     let mut blocks: Vec<Block> = Vec::new();
     let mut next = Block::default();
@@ -134,11 +135,11 @@ fn is_configuration(code: &str) -> bool {
     code.starts_with('[') || (!key.is_empty() && !key.contains(' '))
 }
 
-/// Takes a comment for the next block to heart.
+/// Applies an HTML comment's directive to the next block.
 fn note(block: &mut Block, comment: &str) {
     let comment = comment.trim().trim_start_matches("<!--").trim_end_matches("-->").trim();
     if let Some(reason) = comment.strip_prefix("not run:") {
-        assert!(!reason.trim().is_empty(), "a block is not run, and nothing says why");
+        assert!(!reason.trim().is_empty(), "a `not run:` comment needs a reason");
         block.not_run = Some(reason.trim().to_owned());
     }
     if let Some(commands) = comment.strip_prefix("first:") {
@@ -146,7 +147,7 @@ fn note(block: &mut Block, comment: &str) {
     }
 }
 
-/// Somebody's terminal, in a directory with the files that the documents name.
+/// A user's shell, in a directory with the files that the documents mention.
 struct Terminal {
     home: PathBuf,
     api: String,
@@ -173,15 +174,16 @@ impl Terminal {
         Self { home: home.to_owned(), api: api.to_owned() }
     }
 
-    /// Types it; what was answered if it failed. Directories that only root may write to are here below the home directory.
-    async fn types(&self, script: &str) -> Result<(), String> {
+    /// Runs a script, and returns its output on failure. Root-only directories are remapped below
+    /// the home directory.
+    async fn run_script(&self, script: &str) -> Result<(), String> {
         let home = self.home.display();
         let script = script
             .replace("/srv/", &format!("{home}/srv/"))
             .replace("/etc/bessemer/", &format!("{home}/etc/bessemer/"));
         let programs = binary("bessemer").parent().unwrap().display().to_string();
         let path = std::env::var("PATH").unwrap();
-        let typing = Command::new("bash")
+        let execution = Command::new("bash")
             .args(["-euo", "pipefail", "-c", &script])
             .current_dir(&self.home)
             .env("PATH", format!("{programs}:{path}:/usr/sbin:/sbin"))
@@ -190,7 +192,7 @@ impl Terminal {
             .stdin(std::process::Stdio::null())
             .kill_on_drop(true)
             .output();
-        match tokio::time::timeout(BLOCK_LIMIT, typing).await {
+        match tokio::time::timeout(BLOCK_LIMIT, execution).await {
             Ok(Ok(output)) if output.status.success() => Ok(()),
             Ok(Ok(output)) => Err(format!(
                 "{}\n{}{}",
@@ -215,7 +217,7 @@ async fn follow(name: &str, text: &str, terminal: &Terminal) -> usize {
         }
         for (what, script) in [("what comes first", first), ("the block", script)] {
             let began = std::time::Instant::now();
-            if let Err(said) = terminal.types(script).await {
+            if let Err(said) = terminal.run_script(script).await {
                 writeln!(complaints, "{name}:{line}, {what}:\n{script}{said}\n").unwrap();
             }
             println!("{name}:{line}, {what}: {:?}", began.elapsed());
@@ -226,7 +228,7 @@ async fn follow(name: &str, text: &str, terminal: &Terminal) -> usize {
 }
 
 #[tokio::test]
-async fn the_tour_can_be_taken() {
+async fn readme_tour_runs() {
     let home = tempfile::tempdir().unwrap();
     let dev = Dev::start(&["--listen", "127.0.0.1:0"], &home.path().join("data")).await;
     let readme = document("README.md");
@@ -239,10 +241,10 @@ async fn the_tour_can_be_taken() {
 }
 
 #[tokio::test]
-async fn the_operator_guide_can_be_followed() {
+async fn operator_guide_runs() {
     let home = tempfile::tempdir().unwrap();
     let dev = Dev::start(&["--listen", "127.0.0.1:0"], &home.path().join("data")).await;
-    // The conductor that is taken out of service, with machines of its own, of which there are none.
+    // A conductor without machines, for the guide to take out of service.
     let config = home.path().join("rack1.toml");
     let content = format!(
         "id = \"rack1\"\nconductor_group = \"rack1\"\nlisten = \"127.0.0.1:0\"\nimage_caches = []\napi_urls = [\"{}\"]\n",
@@ -262,7 +264,7 @@ async fn the_operator_guide_can_be_followed() {
     dev.interrupt().await;
 }
 
-/// Commands within sentences: they are there, and take the options that are said of them.
+/// Checks that inline commands exist and accept the options shown.
 #[tokio::test]
 async fn commands_in_sentences_exist() {
     let mut documents = pages_in("docs");

@@ -1,4 +1,4 @@
-//! Features around BMCs that need only one of them.
+//! Tests of BMC features that need only one BMC.
 
 use std::fs;
 use std::process::Command;
@@ -34,7 +34,7 @@ async fn get(url: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recording_has_no_secret_and_is_probed_like_its_bmc() {
+async fn recording_omits_secrets_and_probes_like_its_bmc() {
     let lab = lab_with(&[]).await;
     let (machine, file) = (machine(&lab), lab.file("recording.json"));
     let original = machine.probe(&format!("--record {file}")).await;
@@ -107,7 +107,7 @@ async fn subscriptions_are_created_and_deleted_as_metal3_does_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_arm_machine_gets_its_own_ramdisk_by_tls_1_2_from_its_second_drive() {
+async fn boots_arm_ramdisk_over_tls_1_2_from_second_drive() {
     let lab = lab_with(&[Behaviour::NeedsHttpsMedia, Behaviour::FirstDriveRefuses]).await;
     let machine = machine(&lab);
     machine.bmc(|bmc| {
@@ -128,7 +128,7 @@ async fn an_arm_machine_gets_its_own_ramdisk_by_tls_1_2_from_its_second_drive() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_generic_iso_is_served_with_the_members_and_the_time() {
+async fn serves_generic_iso_with_members_and_time() {
     let lab = lab_with(&[]).await;
     fs::write(lab.ramdisk.path().join("inputs"), "").unwrap();
     fs::write(
@@ -146,7 +146,7 @@ async fn a_generic_iso_is_served_with_the_members_and_the_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_reason_of_a_failed_insertion_task_is_reported() {
+async fn reports_reason_of_failed_insertion_task() {
     let lab = lab_with(&[Behaviour::InsertsByTask]).await;
     let machine = machine(&lab);
     machine.bmc(|bmc| bmc.tree.remove("/redfish/v1/Systems/1/VirtualMedia/2"));
@@ -184,7 +184,7 @@ async fn raid_is_applied_in_a_deployment_and_protected_volumes_are_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rejected_password_is_not_repeated_and_a_conductor_logs_out() {
+async fn conductor_stops_retrying_rejected_password_and_logs_out() {
     let mut site = crate::redfish_site::Site::with_config(
         2,
         "[power_sync]\ninterval_seconds = 1\n".to_owned(),
@@ -237,7 +237,7 @@ async fn enroll_finds_the_machine_and_its_ports_and_changes_nothing_on_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_local_deploy_kernel_is_served_and_a_missing_one_fails_before_the_boot() {
+async fn serves_local_deploy_kernel_and_fails_before_boot_if_missing() {
     let lab = lab_with(&[]).await;
     let machine = machine(&lab);
     machine.bmc(|bmc| {
@@ -271,7 +271,7 @@ async fn a_local_deploy_kernel_is_served_and_a_missing_one_fails_before_the_boot
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_diskless_ramdisk_node_is_cleaned_deployed_and_cleaned_again() {
+async fn cleans_deploys_and_recleans_diskless_ramdisk_node() {
     let lab = lab_with(&[]).await;
     let machine = machine(&lab);
     // An agent without any `--disk` would use the disks of this host.

@@ -24,7 +24,7 @@ use operations::Machine;
 
 const FIRMWARE: &str = "new\0firmware";
 
-/// Machines that are tested at a time.
+/// The number of machines that are tested concurrently.
 const AT_ONCE: usize = 10;
 
 /// A site whose conductor serves the deploy ISO by HTTP and HTTPS, with the files that the operations use.

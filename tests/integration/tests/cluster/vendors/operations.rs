@@ -1,4 +1,5 @@
-//! The operations of the suite. Each is judged by what the simulated machine did, and must succeed exactly if `bmc probe` says so.
+//! The suite's operations. Each is checked against the simulated machine's state, and must succeed
+//! if and only if `bmc probe` reports support for it.
 
 use std::fs;
 
@@ -29,7 +30,7 @@ impl Machine<'_> {
         self.lab.site.succeeds(&format!("node {verb} {} {arguments}", self.name)).await
     }
 
-    /// The same for an operation that must succeed exactly if the BMC offers it.
+    /// Runs a node verb that must succeed if and only if the BMC supports `operation`.
     async fn tries(&self, probe: &Value, operation: &str, verb: &str, arguments: &str) -> bool {
         let output = self.lab.site.run(&format!("node {verb} {} {arguments}", self.name)).await;
         let finding = &probe["operations"][operation];

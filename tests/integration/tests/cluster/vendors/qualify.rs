@@ -159,7 +159,7 @@ async fn check_recording((name, recorded): (String, Recorded)) -> Vec<String> {
     let (mut report, mut archive) = server.read_and_boot().await;
     if archive.files["summary.txt"].contains("no ResetType GracefulShutdown is allowed") {
         assert_eq!(server.changes(), [""; 0], "{name}");
-        // As the page asks.
+        // The documentation requires the machine to be off.
         server.bmc.recorded(|it| it.tree.edit(&it.system)["PowerState"] = "Off".into());
         before = server.state();
         (report, archive) = server.read_and_boot().await;

@@ -32,7 +32,7 @@ fn update(machine: &Machine<'_>, mut image: Value) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_power_stays_on_during_a_flash_and_its_failure_fails_the_step() {
+async fn flash_keeps_power_on_and_its_failure_fails_the_step() {
     for quirk in [Quirk::FlashesInJob, Quirk::FlashesWithoutTask] {
         let lab = lab_with_quirk(&[], quirk).await;
         let machine = machine(&lab);
@@ -57,7 +57,7 @@ async fn the_power_stays_on_during_a_flash_and_its_failure_fails_the_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_expected_version_is_compared_and_skips_a_current_component() {
+async fn update_checks_expected_version_and_skips_current_component() {
     let lab = lab_with(&[]).await;
     let machine = machine(&lab);
     machine.enroll("--driver-info bmc_apply_timeout=1").await;
@@ -79,7 +79,7 @@ async fn an_expected_version_is_compared_and_skips_a_current_component() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_update_waits_for_another_one_and_the_node_shows_why() {
+async fn update_waits_for_running_update_and_reports_why() {
     let lab = lab_with(&[]).await;
     let machine = machine(&lab);
     machine.enroll("").await;
@@ -146,7 +146,7 @@ async fn staged_volumes_are_made_one_at_a_time_of_good_drives_despite_pending_jo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_ilo_has_a_virtual_cd_and_disks() {
+async fn finds_virtual_cd_and_disks_on_old_ilo() {
     let lab = lab_with_quirk(&[], Quirk::PatchesImageOnly).await;
     let machine = machine(&lab);
     machine.bmc(|bmc| {
@@ -169,7 +169,7 @@ async fn an_old_ilo_has_a_virtual_cd_and_disks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cisco_is_inspected_and_updated_in_its_own_forms() {
+async fn inspects_and_updates_cisco_with_vendor_formats() {
     let lab = lab_with(&[]).await;
     let machine = machine(&lab);
     machine.bmc(|bmc| {
@@ -199,7 +199,7 @@ async fn a_cisco_is_inspected_and_updated_in_its_own_forms() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flash_that_outlives_its_step_delays_a_power_off() {
+async fn power_off_waits_for_flash_that_outlives_its_step() {
     let lab = lab_with_quirk(&[], Quirk::IgnoresChanges).await;
     let machine = machine(&lab);
     machine.enroll("--driver-info bmc_apply_timeout=1").await;

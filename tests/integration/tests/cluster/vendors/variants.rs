@@ -1,4 +1,4 @@
-//! BMCs of which no recording is published, derived from a relative's.
+//! BMCs without a published recording, derived from that of a similar model.
 
 use bessemer_testkit::redfish::{Behaviour, Quirk, Recorded, Tree, target};
 use serde_json::Value;
