@@ -188,12 +188,10 @@ pub fn without_fates(facts: &str) -> String {
 }
 
 impl Preview {
-    /// Whether the image is a file without a checksum. Its digest is known only if a cache reads it
-    /// in time, which can differ between a preview and its order.
+    /// Without a checksum, such a file has a digest only if a cache reads it in time. That can
+    /// differ between a preview and its order.
     fn reads_local_file(&self) -> bool {
-        let image = self.node.deployment.as_ref().and_then(|it| it.spec.image.as_ref());
         self.source.as_ref().is_some_and(|it| it.starts_with("file://"))
-            && image.is_some_and(|it| it.checksum.is_none())
     }
 
     /// One digest for each part that [`expectation::check_unchanged`] names.
