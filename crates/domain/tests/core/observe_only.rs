@@ -50,6 +50,20 @@ fn assert_refused(outcome: Outcome, part: &str) {
     assert!(message.contains(KEY) && message.contains(part), "{message}");
 }
 
+/// A takeover: the observed node is reset, copied again, and then controlled.
+pub(crate) fn scenario() -> World {
+    let mut world = observed(World::active(deployment()));
+    observe_site(&mut world).unwrap();
+    assert_refused(world.verb(ProvisionVerb::Undeploy), "");
+    world.expect(CommandBody::ResetObservedNode { node: node_id(), expected_version: None });
+    for verb in [ProvisionVerb::Manage, ProvisionVerb::Adopt(Box::new(deployment()))] {
+        world.verb(verb).unwrap();
+        world.settle();
+    }
+    world.update(key(false)).unwrap();
+    world
+}
+
 #[test]
 fn orders_are_refused_by_name_until_the_takeover() {
     let mut world = observed(World::active(deployment()));

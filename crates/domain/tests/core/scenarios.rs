@@ -41,7 +41,8 @@ use crate::world::{
 /// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
 
-pub(crate) const SCENARIOS: [Scenario; 43] = [
+pub(crate) const SCENARIOS: [Scenario; 44] = [
+    ("observed_nodes", crate::observe_only::scenario),
     ("allocation_groups", crate::allocation_groups::scenario),
     ("deadlines", crate::deadlines::scenario),
     ("orders", crate::orders::scenario),
