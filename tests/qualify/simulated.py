@@ -98,6 +98,9 @@ def consent(bench: Bench) -> None:
         result = server.qualify(options)
         check(result.status == 2 and not result.files, f"`{options}` was not refused:\n{result.page}")
         check_contains(result.errors, reason, options)
+    keys = ["redfish_username=admin", "redfish_password=@password", "console_ssh_hostkey=ssh-ed25519 AAAA"]
+    result = server.run(["qualify", server.bmc.url, *(f"--driver-info={it}" for it in keys)]).expect()
+    check(set(keys) <= set(result.next_command()), f"the next command lacks a key:\n{result.page}")
     result = server.qualify().expect()
     check(all(it.is_harmless for it in server.bmc.requests), "a change was sent without consent")
 

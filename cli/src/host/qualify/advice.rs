@@ -24,7 +24,8 @@ pub(super) fn add(run: &Run<'_>, server: &Server, node: Option<&v1::Node>) {
     let keys = driver_info(run, server, &report);
     let network_boot = run.options.network_boot.as_deref();
     let network_boot = network_boot.or_else(|| server.offers("ISO").is_err().then_some("proxy"));
-    let mut settings: Vec<_> = keys.iter().map(|it| format!("node enroll: {it}")).collect();
+    let mut settings: Vec<_> =
+        keys.iter().map(|(key, value)| format!("node enroll: {}", option(key, value))).collect();
     if let Some(range) = network_boot {
         settings.push("node set: --boot-interface ipxe".to_owned());
         settings.extend((range != EXTERNAL).then(|| format!("init: --network-boot {range}")));
@@ -43,11 +44,11 @@ pub(super) fn add(run: &Run<'_>, server: &Server, node: Option<&v1::Node>) {
         settings.push("none so far".to_owned());
     }
     report.settings = settings;
-    report.next = next(run, server, &report, keys, network_boot);
+    report.next = next(run, server, &report, &keys, network_boot);
 }
 
-/// The options for the keys that were given, or that the measurements call for.
-fn driver_info(run: &Run<'_>, server: &Server, report: &Report) -> Vec<String> {
+/// The keys that were given, or that the measurements call for, with masked values.
+fn driver_info(run: &Run<'_>, server: &Server, report: &Report) -> Vec<(String, String)> {
     let mut info = masked(&server.driver_info);
     info.remove("redfish_address");
     if run.options.username.is_some() {
@@ -63,11 +64,12 @@ fn driver_info(run: &Run<'_>, server: &Server, report: &Report) -> Vec<String> {
         Site::default().setting(BOOT_SECONDS).unwrap_or_default(),
         boot,
     );
-    let option = |(key, value): (&String, &Value)| {
-        let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        format!("--driver-info {}", quoted(&format!("{key}={}", value.replace(MASK, "SECRET"))))
-    };
-    info.iter().map(option).collect()
+    let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    info.into_iter().map(|(key, value)| (key, text(value).replace(MASK, "SECRET"))).collect()
+}
+
+fn option(key: &str, value: &str) -> String {
+    format!("--driver-info {}", quoted(&format!("{key}={value}")))
 }
 
 fn raise(info: &mut JsonMap, key: &str, default_seconds: u64, measured: Option<Duration>) {
@@ -82,7 +84,7 @@ fn next(
     run: &Run<'_>,
     server: &Server,
     report: &Report,
-    keys: Vec<String>,
+    keys: &[(String, String)],
     network_boot: Option<&str>,
 ) -> Option<Next> {
     let options = run.options;
@@ -103,7 +105,7 @@ fn next(
     push("address", address.as_deref());
     push("network-boot", network_boot);
     options.ports.iter().for_each(|it| push("port", Some(&it.to_string())));
-    words.extend(keys);
+    words.extend(keys.iter().map(|(key, it)| option(key, options.public_value(key).unwrap_or(it))));
     words.push(format!("--reboot {}", quoted(&server.serials[0])));
     let effect = match options.level() {
         Level::Read => {

@@ -29,8 +29,8 @@ pub(crate) struct Qualify {
     pub(super) password_file: Option<PathBuf>,
     /// Further keys, as for a node. Without redfish_verify_ca, the login is sent to whichever
     /// certificate the address presents
-    #[arg(long, value_name = "KEY=VALUE")]
-    driver_info: Vec<KeyValue>,
+    #[arg(long, value_name = "KEY=VALUE", value_parser = with_text)]
+    driver_info: Vec<(KeyValue, String)>,
     /// Level `boot`: stop the machine with this serial number, and boot the agent. Writes to no disk
     #[arg(long, value_name = "SERIAL")]
     pub(super) reboot: Option<String>,
@@ -62,6 +62,10 @@ pub(crate) struct Qualify {
     pub(super) archive: Option<PathBuf>,
 }
 
+fn with_text(text: &str) -> Result<(KeyValue, String), String> {
+    Ok((text.parse()?, text.to_owned()))
+}
+
 /// The contents of the files that the options name.
 pub(super) struct Inputs {
     pub(super) driver_info: JsonMap,
@@ -87,7 +91,8 @@ impl Qualify {
                 .hint("install the package, or run deploy/ramdisk/build and give --ramdisk-dir"));
         }
         let login = self.username.as_deref().zip(self.password_file.as_deref());
-        let driver_info = driver_info(&self.bmc, login, &self.driver_info)?;
+        let pairs: Vec<_> = self.driver_info.iter().map(|it| it.0.clone()).collect();
+        let driver_info = driver_info(&self.bmc, login, &pairs)?;
         let spec = NodeSpec { driver_info, ..NodeSpec::default() };
         if let Some(problem) = key_problems(&spec).pop() {
             return Err(Failure::refused(problem.message));
@@ -97,6 +102,13 @@ impl Qualify {
             .read_network_data()
             .map_err(|reason| Failure::refused(format!("--network-data: {reason}")))?;
         Ok(Inputs { driver_info: spec.driver_info, network_data, ramdisk })
+    }
+
+    /// The value of `--driver-info` for `key` as it was typed, if that is a file or a public key.
+    pub(super) fn public_value(&self, key: &str) -> Option<&str> {
+        let (_, text) = self.driver_info.iter().rfind(|it| it.0.key == key)?;
+        let (_, value) = text.split_once('=')?;
+        (value.starts_with('@') || key == "console_ssh_hostkey").then_some(value)
     }
 
     fn read_network_data(&self) -> Result<JsonMap, String> {
@@ -117,7 +129,8 @@ impl Qualify {
             return Err(Failure::refused("--erase must name the same disk as --overwrite"));
         }
         let own = [observe_only::KEY, "redfish_address", "deploy_iso", "redfish_deploy_iso"];
-        if let Some(pair) = self.driver_info.iter().find(|it| own.contains(&it.key.as_str())) {
+        if let Some((pair, _)) = self.driver_info.iter().find(|it| own.contains(&it.0.key.as_str()))
+        {
             let key = &pair.key;
             return Err(Failure::refused(format!(
                 "--driver-info {key} is set by `qualify`; omit it"
