@@ -56,6 +56,7 @@ suite qualify-bmcs slow nothing "\`qualify\`: the levels read and boot on record
 suite qualify-vm slow programs "virtual machines: all levels of \`qualify\`" "tests/qualify/run secure-boot bios-by-network proxy-and-console large-sectors"
 suite browser slow programs "the dashboard in Chromium" tests/dashboard/run
 suite networks slow programs "tenant networks on Open vSwitch, with ironic-networking and Neutron" tests/networks/run
+suite mock-pilot slow programs "takeovers from a mock of Ironic that fails or changes midway" tests/import-takeover/run
 suite package slow programs "from the Debian package to SSH on a virtual machine" tests/first-hour/run
 suite upgrade slow programs "a rolling upgrade from the last release, under load" scripts/upgrade-test
 
