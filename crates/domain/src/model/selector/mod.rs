@@ -4,6 +4,7 @@
 //! displayed form.
 
 mod key;
+pub(crate) mod matching;
 mod parse;
 
 use std::fmt;
