@@ -125,7 +125,7 @@ async fn restore_keeps_history_and_records_itself() {
     cluster.any().propose(vec![create_node(99)]).await.unwrap();
     for id in 1..=3 {
         cluster.crash(id).await;
-        cluster.wipe(id);
+        cluster.wipe(id).await;
     }
 
     let dir = cluster.dir.path().join("2");
@@ -191,7 +191,7 @@ async fn backs_up_restores_and_replicates_truncated_history() {
     assert_eq!(header.after, Some(dropped));
     drop(ledger);
     cluster.crash(1).await;
-    cluster.wipe(1);
+    cluster.wipe(1).await;
     restore(&file, &cluster.dir.path().join("1"), 1, &cluster.address(1)).unwrap();
     cluster.restart(1).await;
     let restored = cluster.ledger(1);
@@ -228,7 +228,7 @@ async fn restore_isolates_old_members() {
     for id in 1..=3 {
         cluster.crash(id).await;
     }
-    cluster.wipe(1);
+    cluster.wipe(1).await;
     restore(&file, &cluster.dir.path().join("1"), 1, &cluster.address(1)).unwrap();
     cluster.restart(1).await;
     let restored = cluster.ledger(1);

@@ -159,7 +159,8 @@ impl Cluster {
     }
 
     /// Deletes a crashed member's data.
-    pub(crate) fn wipe(&self, id: u64) {
+    pub(crate) async fn wipe(&self, id: u64) {
+        self.wait_until_closed(id).await;
         std::fs::remove_dir_all(self.dir.path().join(id.to_string())).unwrap();
     }
 

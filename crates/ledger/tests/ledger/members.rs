@@ -270,7 +270,7 @@ async fn wiped_voter_neither_joins_nor_bootstraps() {
     cluster.any().propose(vec![register_conductor(), create_node(1)]).await.unwrap();
     // Member 1 is the one that would bootstrap a cluster.
     cluster.crash(1).await;
-    cluster.wipe(1);
+    cluster.wipe(1).await;
     cluster.restart(1).await;
     let lost = cluster.ledger(1);
     let reason = failure_of(&lost).await;
@@ -282,7 +282,7 @@ async fn wiped_voter_neither_joins_nor_bootstraps() {
 
     let ledger = cluster.ledger(2);
     ledger.change(&remove(1)).await.unwrap();
-    cluster.wipe(1);
+    cluster.wipe(1).await;
     cluster.restart(1).await;
     ledger.change(&add(&cluster, 1)).await.unwrap();
     until("a promotion", || async { ledger.change(&promote(1)).await }).await;
@@ -315,7 +315,7 @@ async fn wiped_learner_catches_up() {
     ledger.change(&add(&cluster, 2)).await.unwrap();
     cluster.level(&ledger).await;
     cluster.crash(2).await;
-    cluster.wipe(2);
+    cluster.wipe(2).await;
     cluster.restart(2).await;
     ledger.propose(vec![create_node(2)]).await.unwrap();
     cluster.level(&ledger).await;
@@ -330,7 +330,7 @@ async fn bootstrap_waits_for_all_initial_members() {
     .await;
     for id in 1..=3 {
         cluster.crash(id).await;
-        cluster.wipe(id);
+        cluster.wipe(id).await;
     }
     cluster.restart(1).await;
     cluster.restart(2).await;
