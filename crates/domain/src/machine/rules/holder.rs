@@ -1,5 +1,5 @@
-//! Decides which of several nodes holds a machine: the one that has a deployment on it, or else the
-//! one that had it first.
+//! Decides which of several nodes holds a machine: an observed one, whose machine another system
+//! may use in any state; or else the one that has a deployment on it, or that had it first.
 
 use std::collections::BTreeSet;
 
@@ -76,6 +76,7 @@ pub(crate) fn duplicate_mark(
     node: &Node,
     newcomers: &BTreeSet<NodeId>,
 ) -> Option<Duplicate> {
+    let is_observed = |it: &Node| state.is_observe_only(&it.spec);
     // The lowest rank holds the machine. A holder stays one until a deployment outranks it.
     let rank = |it: &Node| {
         (
@@ -90,7 +91,11 @@ pub(crate) fn duplicate_mark(
     let gave = |from: &Node, to: &Node| state.parts(from.id).identity.moved_to == Some(to.id);
     let outranks = |rival: &Rival<'_>| match rival.node {
         other if gave(node, other) => rival.evidence != Evidence::Uuid,
-        other if gave(other, node) || is_unverified(state, other) => false,
+        other if gave(other, node) => false,
+        other if rival.evidence != Evidence::Uuid && is_observed(other) != is_observed(node) => {
+            is_observed(other)
+        }
+        other if is_unverified(state, other) => false,
         other if rival.evidence == Evidence::Uuid && !occupies(state, other) => false,
         other => rank(other) < rank(node),
     };
@@ -98,11 +103,16 @@ pub(crate) fn duplicate_mark(
     let holder = holders.iter().min_by_key(|it| rank(it.node))?;
     let allows_requests = holders.iter().all(|it| {
         it.evidence == Evidence::Bmc
+            && !is_observed(it.node)
             && it.node.deployment.is_none()
             && state.system(it.node).is_none()
             && !it.node.provision.state.is_transient()
     });
-    Some(Duplicate { of: holder.node.id, message: describe(node, holder), allows_requests })
+    let mut message = describe(node, holder);
+    if is_observed(holder.node) {
+        message += ". That node is observe_only: another system may be using the machine";
+    }
+    Some(Duplicate { of: holder.node.id, message, allows_requests })
 }
 
 /// A duplicate's deployment or adoption fails, so only a system that it has already counts.

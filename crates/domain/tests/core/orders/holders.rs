@@ -88,6 +88,22 @@ fn node_that_recorded_a_machine_first_holds_it() {
 }
 
 #[test]
+fn observed_node_holds_its_machine_in_any_state() {
+    for is_deployed in [false, true] {
+        let mut world = pair(["bmc", "BMC"], &SystemIdentity::default());
+        if is_deployed {
+            deploy(&mut world, 2);
+        }
+        world.subject = id(1);
+        world.update(FieldChange::DriverInfoKey("observe_only".into(), Some(true.into()))).unwrap();
+        assert_eq!(holders(&world), [None, Some(id(1))]);
+        world.expect(CommandBody::ResetObservedNode { node: id(1), expected_version: None });
+        assert_eq!(holders(&world), [None, Some(id(1))]);
+        assert!(world.state.blocking_duplicate(id(2)).unwrap().message.contains("observe_only"));
+    }
+}
+
+#[test]
 fn adoption_takes_a_free_machine_but_not_a_deployed_one() {
     for (is_deployed, expected) in [(false, [None, Some(id(1))]), (true, [Some(id(2)), None])] {
         let mut world = pair(["bmc", "10.0.0.1"], &board(1));

@@ -48,9 +48,13 @@ impl Run {
     fn healthy_node(&mut self) -> Option<(Arc<Node>, usize)> {
         let node = self.unhindered_node()?;
         let machine = &self.machines[machine_of(&node)?];
+        let others =
+            || self.state.nodes().filter(|it| it.id != node.id && machine.is_claimed_by(it));
         let is_own = match self.oracle.systems.on(machine.index) {
-            Some(system) => system.node == node.id,
-            None => self.state.nodes().all(|it| it.id == node.id || !machine.is_claimed_by(it)),
+            Some(system) => {
+                system.node == node.id && !others().any(|it| self.state.is_observe_only(&it.spec))
+            }
+            None => others().next().is_none(),
         };
         (is_own && machine.is_known_to(&node)).then_some((node, machine.index))
     }
