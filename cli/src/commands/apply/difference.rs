@@ -82,6 +82,14 @@ pub(super) fn steps(
     let way = way(machine, node, state, verdict)?;
     let current = node.spec.clone().unwrap_or_default();
     let mut paths = changed(&wanted_spec(machine, node), &machine.named, &current);
+    // A manifest from before a takeover, or before its reversal, must not undo that.
+    if paths.iter().any(|path| path == "spec.driver_info.observe_only") {
+        return Err(
+            "driver_info.observe_only differs from the node's, and `apply` sets it only on \
+                    new nodes; remove it from the manifest, or change it with `bessemer node set`"
+                .to_owned(),
+        );
+    }
     // The first release did not store `bootMode: UEFI`. Its deployed hosts need it only for their
     // next deployment.
     let stays_deployed =

@@ -1,6 +1,9 @@
 //! `cluster settings`.
 
-use bessemer_proto::v1::{GetSiteSettingsRequest, SiteSetting, UpdateSiteSettingsRequest};
+use bessemer_domain::machine::rules::observe_only;
+use bessemer_proto::v1::{
+    GetSiteSettingsRequest, NodeFilter, SiteSetting, UpdateSiteSettingsRequest,
+};
 
 use crate::failure::Failure;
 use crate::output::{Column, View, json};
@@ -52,10 +55,26 @@ impl Settings {
         if keys.iter().any(|key| key.starts_with("raft.")) {
             eprintln!("note: each member uses the new timing after its next restart");
         }
+        if keys.iter().any(|key| key == observe_only::KEY) {
+            note_controlled_nodes(session).await;
+        }
         if session.format.is_data() {
             return session.format.data(&json(&settings));
         }
         settings.values.retain(|it| keys.is_empty() || keys.contains(&it.key));
         session.format.list(&settings.values, &SETTINGS)
+    }
+}
+
+/// A node's own key overrides the site's setting, so that alone does not tell.
+async fn note_controlled_nodes(session: &Session) {
+    let Ok(nodes) = session.client.all_nodes(&NodeFilter::default()).await else { return };
+    let count = nodes.iter().flat_map(|it| &it.status).filter(|it| !it.observe_only).count();
+    if count > 0 {
+        eprintln!(
+            "note: this site may change {count} of its {} nodes; `bessemer node list --select \
+             observe_only=false` shows them",
+            nodes.len()
+        );
     }
 }

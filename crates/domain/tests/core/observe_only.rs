@@ -141,6 +141,8 @@ fn observation_ends_only_by_an_explicit_false() {
     for wrong in ["", "maybe"] {
         assert_refused(world.update(key(wrong)), "must be true or false");
     }
+    observe_site(&mut world).unwrap();
+    assert_refused(world.update(key(Value::Null)), "cannot be removed");
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn check_update(state: &State, node: &Node, spec: &NodeSpec) -> Result<(), Inval
     match (state.is_observe_only(&node.spec), state.is_observe_only(spec)) {
         (false, true) => check_at_rest(state, node),
         // A client that replaces all of `driver_info` must not take a machine over by accident.
-        (true, false) if setting.is_none() => {
+        (true, _) if setting.is_none() && own_setting(&node.spec) != Ok(None) => {
             let reason = "cannot be removed while it is true; keep it, or set it to false";
             Err(Invalid::new(FIELD, "", reason))
         }
