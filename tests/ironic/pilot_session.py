@@ -73,8 +73,10 @@ def import_copies_only_the_selection(pilot: Pilot) -> None:
 
 
 def import_selects_by_name_and_uuid(pilot: Pilot) -> None:
+    """Rack 2 is observed by the site's setting, which stays on, so the takeover has to override it."""
     with pilot.unchanged_site():
-        options = f"--node r2-n[1-5] --node {pilot.ironic.node(NO_MEDIA)['uuid']} --observe-only"
+        pilot.cli("cluster settings observe_only=true")
+        options = f"--node r2-n[1-5] --node {pilot.ironic.node(NO_MEDIA)['uuid']}"
         report = pilot.run_import(options, ADMIN)
     assert report.nodes("created") == set(RACK_2), report
     assert states(pilot.bessemer) == STATES and pilot.observed() == set(STATES)
@@ -217,10 +219,7 @@ def vlan_change_does_not_reach_the_switch(pilot: Pilot) -> None:
 
 
 def site_setting_covers_nodes_without_the_key(pilot: Pilot) -> None:
-    """Leaves the setting on, so the takeover has to override it."""
-    with pilot.unchanged_site():
-        pilot.cli("cluster settings observe_only=true")
-        pilot.cli("node set r1-n2 r2-n[2,4] --unset driver_info.observe_only")
+    assert_refused(pilot, "node set r1-n2 --unset driver_info.observe_only")
     assert "observe_only" not in pilot.bessemer.node("r2-n4")["driver_info"]
     assert pilot.observed() == set(STATES)
     assert_refused(pilot, "node power off r2-n4", "node undeploy r2-n2", "node console r2-n4")
@@ -270,12 +269,13 @@ def take_over(pilot: Pilot, account: str, options: str = "") -> None:
         old, theirs, ours = before[name], pilot.ironic.node(name), pilot.bessemer.node(name)
         reason = f"{MARK}; before: {old['maintenance_reason']}" if old["maintenance"] else MARK
         assert theirs["maintenance"] and theirs["maintenance_reason"] == reason, theirs
+        assert theirs["extra"] == old["extra"] | {"taken_over_by": "bessemer"}, theirs
         assert all(theirs[field] == old[field] for field in fields), theirs
         for field in *fields, "maintenance", "maintenance_reason":
             assert ours[field] == old[field], (name, field, ours[field], old[field])
         assert ours["driver_info"]["redfish_username"] == account, ours
         assert ours["properties"]["skip_block_devices"] == KEPT_DISKS, ours
-        assert ours["extra"] == {"rack": "r1", "note": "pilot", "taken_over_from": "ironic"}, ours
+        assert ours["extra"] == {"rack": "r1", "note": "pilot"}, ours
     assert pilot.bessemer.items("ports").keys() == pilot.ironic.items("ports").keys()
 
 
@@ -317,6 +317,7 @@ def other_rack_stays_with_ironic(pilot: Pilot) -> None:
     with pilot.unchanged_site():
         report = pilot.run_import("--select extra.rack=r2 --observe-only", ADMIN)
     assert "r2-n1: its new state `active`" in report.output, report
+    assert pilot.bessemer.node("r2-n4")["driver_info"]["observe_only"]
 
 
 def way_back_returns_the_rack(pilot: Pilot) -> None:
@@ -337,8 +338,8 @@ def second_takeover_copies_the_state_again(pilot: Pilot) -> None:
     pilot.cli("node maintenance off r1-n3")
     with pilot.unchanged_site(), pilot.unchanged_ledger():
         report = pilot.run_import("--node r1-n1 --take-over", ADMIN, status=1)
-    assert "its state is `active` here and `available` in Ironic" in report.output, report
-    take_over(pilot, ADMIN, "--prefer-ironic")
+    assert "it is `active` here and `available` in Ironic" in report.output, report
+    take_over(pilot, ADMIN, "--prefer ironic")
     pilot.cli(f"node deploy r1-n1 --boot-iso {pilot.iso} --wait --timeout {SECONDS}")
     assert pilot.runs_iso("r1-n1") and pilot.bmcs["r1-n1"].changes()[-1][0] == ADMIN
 
@@ -356,6 +357,9 @@ def takeover_keeps_a_deployment_that_ironic_never_saw(pilot: Pilot) -> None:
     with pilot.unchanged_site():
         report = pilot.attempt(pilot.import_command("--node r1-n1 --take-over", ADMIN))
     assert states(pilot.bessemer)["r1-n1"] == "active", report
+    with pilot.unchanged_bmcs():
+        pilot.run_import("--node r1-n1 --take-over --prefer bessemer", ADMIN)
+    assert states(pilot.bessemer)["r1-n1"] == "active" and "r1-n1" not in pilot.observed()
 
 
 def observed_rack_was_never_changed(pilot: Pilot) -> None:

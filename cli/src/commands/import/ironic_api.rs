@@ -164,18 +164,26 @@ impl Ironic {
 
     /// Stops Ironic's power sync for a node, and keeps it from being scheduled.
     pub(super) async fn set_maintenance(&self, node: &str, reason: &str) -> Result<(), String> {
-        let request = self
-            .request(Method::PUT, &format!("/v1/nodes/{node}/maintenance"))
-            .header("content-type", "application/json")
-            .body(json!({ "reason": reason }).to_string());
-        let cause = match request.send().await.map(|it| it.status()) {
-            Ok(status) if status.is_success() => return Ok(()),
-            Ok(StatusCode::CONFLICT) => "a conductor has locked it".to_owned(),
-            Ok(StatusCode::FORBIDDEN) => "the login may only read".to_owned(),
-            Ok(status) => status.to_string(),
-            Err(error) => chain(&error.without_url()),
-        };
-        Err(format!("cannot put it into maintenance in Ironic: {cause}"))
+        let path = format!("/v1/nodes/{node}/maintenance");
+        let sent = self.change(Method::PUT, &path, json!({ "reason": reason })).await;
+        sent.map_err(|cause| format!("cannot put it into maintenance in Ironic: {cause}"))
+    }
+
+    pub(super) async fn set_extra(&self, node: &str, key: &str, value: &str) -> Result<(), String> {
+        let patch = json!([{"op": "add", "path": format!("/extra/{key}"), "value": value}]);
+        let sent = self.change(Method::PATCH, &format!("/v1/nodes/{node}"), patch).await;
+        sent.map_err(|cause| format!("cannot set extra.{key} in Ironic: {cause}"))
+    }
+
+    async fn change(&self, method: Method, path: &str, body: Value) -> Result<(), String> {
+        let request = self.request(method, path).header("content-type", "application/json");
+        match request.body(body.to_string()).send().await.map(|it| it.status()) {
+            Ok(status) if status.is_success() => Ok(()),
+            Ok(StatusCode::CONFLICT) => Err("a conductor has locked it".to_owned()),
+            Ok(StatusCode::FORBIDDEN) => Err("the login may only read".to_owned()),
+            Ok(status) => Err(status.to_string()),
+            Err(error) => Err(chain(&error.without_url())),
+        }
     }
 
     fn request(&self, method: Method, path: &str) -> RequestBuilder {

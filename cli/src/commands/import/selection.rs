@@ -7,6 +7,7 @@ use bessemer_domain::model::node::HardwareType;
 use bessemer_domain::model::selector::{Field, Selector};
 use serde_json::{Map, Value};
 
+use super::takeover::unmarked;
 use crate::commands::node::range::NodeRange;
 use crate::failure::Failure;
 
@@ -40,7 +41,8 @@ impl Selection {
             let name = field.as_str();
             return Err(Failure::refused(format!("--select: Ironic's nodes have no `{name}`")));
         }
-        nodes.retain(|node| matches(selector, node));
+        // A takeover's own maintenance must not hide a node from its repetition.
+        nodes.retain(|node| matches(selector, &unmarked(node)));
         if nodes.is_empty() {
             return Err(Failure::refused("no node of Ironic matches --select"));
         }

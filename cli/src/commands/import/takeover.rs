@@ -1,18 +1,13 @@
-//! Moves the control of nodes from Ironic to this site.
+//! The rules for moving the control of nodes from Ironic to this site. Pure.
 //!
 //! Ironic may have deployed or moved an observed node since its import. So the node is put into
 //! maintenance there, and its record here is reset and copied again before it may be changed.
 
-use bessemer_client::{Client, Error};
-use bessemer_domain::machine::rules::observe_only;
-use bessemer_domain::model::node::{HardwareType, JsonMap, SystemIdentity};
-use bessemer_proto::{message, v1};
-use bessemer_wire::redact;
-use prost_types::{FieldMask, Timestamp};
-use serde_json::{Map, Value, json};
+use bessemer_proto::v1;
+use prost_types::Timestamp;
+use serde_json::{Value, json};
 
 use super::ironic::{has_mask, text};
-use crate::arguments::to_struct;
 use crate::commands::node::state;
 use crate::files::inventory::node::{OPTIONAL, SAME};
 use crate::output::json;
@@ -25,19 +20,35 @@ const IRONICS_KEYS: [&str; 6] =
     ["_address", "_port", "_priv_level", "_system_id", "_username", "_password"];
 
 /// The key of `extra` that keeps the flags which a reset clears, for a takeover that is repeated.
-const SAVED_FLAGS: &str = "flags_before_takeover";
+pub(super) const SAVED_FLAGS: &str = "flags_before_takeover";
 
-/// The key of `extra` that marks a node which this site has controlled since it was last copied.
-const ORIGIN: &str = "taken_over_from";
+/// The key in Ironic's `extra` that records a finished takeover. There, it outlasts both the end
+/// of the maintenance and a restore of this site.
+pub(super) const FINISHED: &str = "taken_over_by";
+
+/// The settings that decide which data is destroyed, with their JSON pointers.
+const SETTINGS: [(&str, &str); 2] =
+    [("root_device", "/properties/root_device"), ("automated_clean", "/automated_clean")];
 
 /// Belongs to the login: a read-only IPMI account needs a lower one.
 pub(super) const PRIVILEGE_LEVEL: &str = "ipmi_priv_level";
+
+/// The system whose record of a node is right.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Prefer {
+    Ironic,
+    Bessemer,
+}
+
+pub(super) fn was_taken_over(item: &Value) -> bool {
+    !item["extra"][FINISHED].is_null()
+}
 
 pub(super) fn is_marked(item: &Value) -> bool {
     item["maintenance"] == true && text(item, "maintenance_reason").starts_with(REASON)
 }
 
-/// The reason to set in Ironic. It includes an operator's own, which [`unmark`] recovers.
+/// The reason to set in Ironic. It includes an operator's own, which [`unmarked`] recovers.
 pub(super) fn reason_for(item: &Value) -> String {
     if item["maintenance"] == true {
         format!("{REASON}; before: {}", text(item, "maintenance_reason"))
@@ -46,37 +57,83 @@ pub(super) fn reason_for(item: &Value) -> String {
     }
 }
 
-/// Gives the item the maintenance that it had before the takeover.
-pub(super) fn unmark(item: &mut Value) {
-    let reason = text(item, "maintenance_reason");
-    let own = reason.strip_prefix(REASON).and_then(|it| it.strip_prefix("; before:"));
-    item["maintenance"] = own.is_some().into();
-    item["maintenance_reason"] = own.map(str::trim).into();
+/// The item with the maintenance that it had before the takeover.
+pub(super) fn unmarked(item: &Value) -> Value {
+    let mut earlier = item.clone();
+    if is_marked(item) {
+        let reason = text(item, "maintenance_reason");
+        let own = reason.strip_prefix(REASON).and_then(|it| it.strip_prefix("; before:"));
+        earlier["maintenance"] = own.is_some().into();
+        earlier["maintenance_reason"] = own.map(str::trim).into();
+    }
+    earlier
 }
 
-/// Adds the node's own protection, retirement and maintenance to Ironic's item.
-pub(super) fn keep_flags(item: &mut Value, node: &v1::Node) {
+/// The advice for a node that Ironic has in maintenance, and that this site does not control.
+pub(super) fn remedy(item: &Value, name: &str) -> String {
+    let earlier = unmarked(item);
+    let way_back = if was_taken_over(item) {
+        "correct Ironic's record before you end its maintenance there".to_owned()
+    } else if earlier["maintenance"] == true {
+        let reason = text(&earlier, "maintenance_reason");
+        format!("return it by setting its maintenance reason in Ironic to `{reason}` again")
+    } else {
+        format!("return it with `baremetal node maintenance unset {name}`")
+    };
+    format!("This site does not control it; repeat --take-over, or {way_back}")
+}
+
+/// The node's own protection, retirement and maintenance, each with its reason.
+fn flags(node: &v1::Node) -> Vec<(&'static str, String)> {
     let spec = node.spec.clone().unwrap_or_default();
     let status = node.status.clone().unwrap_or_default();
     let saved = json(&spec)["extra"][SAVED_FLAGS].take();
-    let state = text(item, "provision_state");
-    for (flag, is_possible, is_set, reason) in [
-        ("protected", state == "active", spec.protected, spec.protected_reason),
-        ("retired", state != "available", spec.retired, spec.retired_reason),
-        (
-            "maintenance",
-            true,
-            status.maintenance && status.fault.is_empty(),
-            status.maintenance_reason,
-        ),
-    ] {
-        let reason = if is_set { Some(reason.as_str()) } else { saved[flag].as_str() };
-        if let Some(reason) = reason.filter(|_| is_possible && item[flag] != true) {
+    let all = [
+        ("protected", spec.protected, spec.protected_reason),
+        ("retired", spec.retired, spec.retired_reason),
+        ("maintenance", status.maintenance && status.fault.is_empty(), status.maintenance_reason),
+    ];
+    let set = all.into_iter().filter_map(|(flag, is_set, reason)| {
+        Some((flag, if is_set { reason } else { saved[flag].as_str()?.to_owned() }))
+    });
+    set.collect()
+}
+
+/// Adds the node's own flags to Ironic's item.
+pub(super) fn keep_flags(item: &mut Value, node: &v1::Node) {
+    for (flag, reason) in flags(node) {
+        if item[flag] != true {
             item[flag] = true.into();
-            item[format!("{flag}_reason")] = reason.into();
+            item[format!("{flag}_reason")] = reason.as_str().into();
             item["extra"][SAVED_FLAGS][flag] = reason.into();
         }
     }
+}
+
+/// The state that a takeover replaces, and the restrictions that it keeps although Ironic lacks
+/// them. Those may be left from the first import.
+pub(super) fn notes(item: &Value, node: &v1::Node) -> Vec<String> {
+    let own = json(&node.spec.clone().unwrap_or_default());
+    let mut kept: Vec<_> =
+        flags(node).iter().map(|it| it.0).filter(|it| item[it] != true).collect();
+    for (name, path) in SETTINGS {
+        kept.extend(
+            (setting(&own, path).is_some() && setting(item, path).is_none()).then_some(name),
+        );
+    }
+    let mut notes = Vec::new();
+    let new = text(item, "provision_state");
+    if state(node) != new {
+        notes.push(format!("is `{}` here, and gets Ironic's state `{new}`", state(node)));
+    }
+    if !kept.is_empty() {
+        notes.push(format!("keeps what only this site has set: {}", kept.join(", ")));
+    }
+    notes
+}
+
+fn setting<'a>(node: &'a Value, path: &str) -> Option<&'a Value> {
+    node.pointer(path).filter(|it| !it.is_null())
 }
 
 /// Checks that Ironic has left the node alone since `copied` was read.
@@ -84,11 +141,19 @@ pub(super) fn check_unchanged(copied: &Value, current: &Value) -> Result<(), Str
     if !is_marked(current) {
         return Err("its maintenance in Ironic was ended or changed meanwhile".to_owned());
     }
-    let fields = ["provision_state", "instance_uuid", "instance_info"];
-    match fields.into_iter().find(|it| copied[it] != current[it]) {
+    let others = ["provision_state", "instance_uuid", "name", "protected", "retired"];
+    match others.iter().chain(&SAME).chain(&OPTIONAL).find(|it| copied[it] != current[it]) {
         Some(field) => Err(format!("its {field} has changed in Ironic meanwhile")),
         None => Ok(()),
     }
+}
+
+/// Checks that the record here is still the one whose settings the takeover has kept.
+pub(super) fn check_unchanged_here(read: &v1::Node, current: &v1::Node) -> Result<(), String> {
+    if (&read.spec, state(read), flags(read)) != (&current.spec, state(current), flags(current)) {
+        return Err("it was changed here meanwhile".to_owned());
+    }
+    Ok(())
 }
 
 pub(super) fn check_at_rest(item: &Value) -> Result<(), String> {
@@ -97,34 +162,6 @@ pub(super) fn check_at_rest(item: &Value) -> Result<(), String> {
     }
     if item["target_power_state"].is_string() {
         return Err("Ironic is changing its power state".into());
-    }
-    Ok(())
-}
-
-/// Tries the login with which the node will be controlled, as far as that needs no node.
-pub(super) async fn check_login(
-    client: &Client,
-    spec: v1::NodeSpec,
-    own: Option<&v1::Node>,
-) -> Result<(), String> {
-    if !HardwareType::named(&spec.driver).is_some_and(HardwareType::is_redfish) {
-        return Ok(());
-    }
-    let request = message!(v1::ProbeBmcRequest {
-        driver_info: spec.driver_info,
-        conductor_group: spec.conductor_group,
-        read_systems: true,
-    });
-    let probed = client.probe_bmc(request).await.map_err(|it| it.to_string())?;
-    if !probed.error.is_empty() {
-        return Err(probed.error);
-    }
-    let recorded = own.iter().flat_map(|it| &it.status).flat_map(|it| &it.serial_numbers);
-    let seen = SystemIdentity::new("", probed.systems.iter().map(|it| &it.serial_number));
-    if SystemIdentity::new("", recorded).same_serial(&seen) == Some(false) {
-        return Err(format!(
-            "its BMC now reports {seen}; correct its address, or run `bessemer node accept-machine`"
-        ));
     }
     Ok(())
 }
@@ -143,9 +180,7 @@ pub(super) fn keep_settings(item: &mut Value, own: &v1::NodeSpec) {
     }
     item["driver_info"] = driver_info.into();
     for (field, own) in [("properties", &own.properties), ("extra", &own.extra)] {
-        for (key, value) in
-            object(own).into_iter().filter(|(key, it)| key != ORIGIN && !has_mask(it))
-        {
+        for (key, value) in object(own).into_iter().filter(|(_, it)| !has_mask(it)) {
             match (&mut item[field][&key], value) {
                 (Value::Array(all), Value::Array(mut own)) if key == "skip_block_devices" => {
                     own.retain(|it| !all.contains(it));
@@ -156,7 +191,7 @@ pub(super) fn keep_settings(item: &mut Value, own: &v1::NodeSpec) {
             }
         }
     }
-    if own.automated_clean == Some(false) || item["automated_clean"].is_null() {
+    if item["automated_clean"].is_null() {
         item["automated_clean"] = own.automated_clean.into();
     }
     let all = json(own);
@@ -171,121 +206,80 @@ pub(super) fn keep_settings(item: &mut Value, own: &v1::NodeSpec) {
     }
 }
 
-/// Refuses to replace a root disk that was chosen here with Ironic's.
-pub(super) fn check_root_device(item: &Value, node: &v1::Node) -> Result<(), String> {
-    let hints = |all: &JsonMap| all.get("root_device").cloned();
-    let properties = node.spec.as_ref().and_then(|it| it.properties.as_ref());
-    let own = bessemer_wire::json::from_proto("", properties).ok().and_then(|it| hints(&it));
-    if let Some((own, other)) = own.zip(item["properties"].as_object().and_then(hints))
-        && own != other
-    {
-        return Err(format!("root_device is {own} here and {other} in Ironic; make them equal"));
+/// Checks that the record which the takeover will use is known to be the right one.
+pub(super) fn check_choice(
+    item: &Value,
+    own: Option<&v1::Node>,
+    prefer: Option<Prefer>,
+) -> Result<(), String> {
+    let there = text(item, "provision_state");
+    let here = own.map_or_else(|| "unknown".to_owned(), |it| format!("`{}`", state(it)));
+    let states = format!("it is {here} here and `{there}` in Ironic");
+    if prefer == Some(Prefer::Bessemer) {
+        // Ironic's system, or the data that it has not erased, must not be handed out.
+        let is_safe = |own| own == there || (own == "active" && there == "available");
+        if !own.is_some_and(|it| is_safe(state(it))) {
+            return Err(format!("{states}; make the states equal, or use --prefer ironic"));
+        }
+        return Ok(());
     }
-    Ok(())
+    let changed = text(item, "provision_updated_at").parse::<Timestamp>().unwrap_or_default();
+    let deployed = own.and_then(|it| it.status.as_ref()?.deployment.as_ref()?.requested_at);
+    let doubt = if was_taken_over(item) {
+        Some("it was taken over before, so Ironic may not know what runs on it")
+    } else {
+        let is_later = there != "active" && deployed.is_some_and(|it| it.seconds > changed.seconds);
+        is_later.then_some("it was deployed here after its last change in Ironic")
+    };
+    if let Some(doubt) = doubt.filter(|_| prefer.is_none()) {
+        return Err(format!(
+            "{doubt}; {states}. Check the machine, and name the record that is right with --prefer"
+        ));
+    }
+    own.map_or(Ok(()), |own| check_mergeable(item, own))
 }
 
-/// Refuses to replace a record that differs from Ironic's, and may be the newer one.
-pub(super) fn check_current(item: &Value, node: &v1::Node) -> Result<(), String> {
-    let spec = node.spec.clone().unwrap_or_default();
-    let deployment = node.status.as_ref().and_then(|it| it.deployment.clone()).unwrap_or_default();
-    let changed = text(item, "provision_updated_at").parse::<Timestamp>().unwrap_or_default();
-    let is_deployed_later = item["provision_state"] != "active"
-        && deployment.requested_at.is_some_and(|it| it.seconds > changed.seconds);
-    if !is_deployed_later && json(&spec)["extra"][ORIGIN].is_null() {
+/// Checks that Ironic will not hand out a returned machine which this site has left in use.
+pub(super) fn check_returned(item: &Value, own: &v1::Node) -> Result<(), String> {
+    let there = text(item, "provision_state");
+    let here = state(own);
+    if here == there || here == "available" {
         return Ok(());
     }
-    let mut fields = vec![
-        ("state", state(node).to_owned(), text(item, "provision_state")),
-        ("owner", spec.owner, text(item, "owner")),
-        ("lessee", spec.lessee, text(item, "lessee")),
-    ];
-    let image = deployment.spec.and_then(|it| it.image);
-    let images = image.zip(item["instance_info"]["image_source"].as_str());
-    fields.extend(images.map(|it| ("image", redact::text(&it.0.source), redact::text(it.1))));
-    let Some((field, own, other)) = fields.into_iter().find(|it| it.1 != it.2) else {
-        return Ok(());
-    };
-    let shown = |value: &str| if value.is_empty() { "unset".into() } else { format!("`{value}`") };
     Err(format!(
-        "its {field} is {} here and {} in Ironic, and either record may be the newer one; correct \
-         Ironic's, or add --prefer-ironic if it is right",
-        shown(&own),
-        shown(&other)
+        "this site has returned it as `{here}`, and it is `{there}` in Ironic; unless Ironic has \
+         changed the machine since, correct its record there before it is overwritten"
     ))
 }
 
-/// Returns an observed node to `enroll`, with the name and spec of `wanted`.
-pub(super) async fn reset(
-    client: &Client,
-    item: &Value,
-    wanted: v1::CreateNodeRequest,
-) -> Result<(), Error> {
-    let id = &wanted.id;
-    let extra = wanted.spec.as_ref().and_then(|it| it.extra.clone());
-    update(client, id, &["extra", "protected", "retired"], message!(v1::NodeSpec { extra }))
-        .await?;
-    client.reset_observed_node(message!(v1::NodeVerbRequest { node: id.clone() })).await?;
-    let request = message!(v1::SetNodeMaintenanceRequest { node: id.clone() });
-    let allocation =
-        client.set_node_maintenance(request).await?.status.unwrap_or_default().allocation_id;
-    if !allocation.is_empty() && item["instance_uuid"] != *allocation {
-        client.delete_allocation(message!(v1::DeleteAllocationRequest { allocation })).await?;
+/// Refuses to drop a flag, or to choose between two values of a setting that destroys data.
+fn check_mergeable(item: &Value, node: &v1::Node) -> Result<(), String> {
+    let spec = node.spec.clone().unwrap_or_default();
+    let properties = bessemer_wire::json::from_proto("", spec.properties.as_ref()).ok();
+    let own = json!({"properties": properties, "automated_clean": spec.automated_clean});
+    for (name, path) in SETTINGS {
+        if let Some((own, other)) = setting(&own, path).zip(setting(item, path))
+            && own != other
+        {
+            return Err(format!("{name} is {own} here and {other} in Ironic; make them equal"));
+        }
     }
-    let spec = wanted.spec.unwrap_or_default();
-    // A change of project clears `instance_info`, so it comes first.
-    update(client, id, &["owner", "lessee"], spec.clone()).await?;
-    let others = ["driver", "interfaces", "chassis_id", "parent_node"];
-    update(client, id, &[&SAME[..], &OPTIONAL, &others].concat(), spec).await?;
-    let update_mask = Some(FieldMask { paths: vec!["name".to_owned()] });
-    let request =
-        message!(v1::UpdateNodeRequest { node: id.clone(), name: wanted.name, update_mask });
-    client.update_node(request).await.map(drop)
-}
-
-/// Deletes the node's ports that Ironic no longer has. A new port may need one's address.
-pub(super) async fn delete_other_ports(
-    client: &Client,
-    id: &str,
-    ports: &[Value],
-) -> Result<(), Error> {
-    let request = message!(v1::ListPortsRequest { node: id.to_owned() });
-    for port in client.list_ports(request).await?.ports {
-        let port = port.metadata.unwrap_or_default().id;
-        if !ports.iter().any(|it| it["uuid"] == *port) {
-            client.delete_port(message!(v1::DeletePortRequest { port })).await?;
+    let state = text(item, "provision_state");
+    for (flag, _) in flags(node) {
+        if (flag == "protected" && state != "active") || (flag == "retired" && state == "available")
+        {
+            let field = if json(&spec)[flag] == true {
+                flag.into()
+            } else {
+                format!("extra.{SAVED_FLAGS}")
+            };
+            return Err(format!(
+                "it is {flag} here, which Ironic's state `{state}` does not allow; if that state is \
+                 right, unset `{field}` here"
+            ));
         }
     }
     Ok(())
-}
-
-pub(super) async fn end_observation(client: &Client, id: &str) -> Result<(), Error> {
-    let info = Map::from_iter([(observe_only::KEY.to_owned(), false.into())]);
-    let extra = Some(to_struct(&Map::from_iter([(ORIGIN.to_owned(), "ironic".into())])));
-    let spec = message!(v1::NodeSpec { driver_info: Some(to_struct(&info)), extra });
-    update(
-        client,
-        id,
-        &[
-            &format!("driver_info.{}", observe_only::KEY),
-            &format!("extra.{SAVED_FLAGS}"),
-            &format!("extra.{ORIGIN}"),
-        ],
-        spec,
-    )
-    .await
-}
-
-async fn update(
-    client: &Client,
-    id: &str,
-    fields: &[&str],
-    spec: v1::NodeSpec,
-) -> Result<(), Error> {
-    let update_mask =
-        Some(FieldMask { paths: fields.iter().map(|it| format!("spec.{it}")).collect() });
-    let request =
-        message!(v1::UpdateNodeRequest { node: id.to_owned(), spec: Some(spec), update_mask });
-    client.update_node(request).await.map(drop)
 }
 
 #[cfg(test)]
@@ -311,8 +305,11 @@ mod tests {
     fn change_in_ironic_during_the_takeover_is_detected() {
         let copied = json!({"provision_state": "available", "maintenance": true, "maintenance_reason": REASON});
         assert_eq!(check_unchanged(&copied, &copied), Ok(()));
-        for (field, value) in [("maintenance", json!(false)), ("provision_state", json!("active"))]
-        {
+        for (field, value) in [
+            ("maintenance", json!(false)),
+            ("provision_state", json!("active")),
+            ("protected", json!(true)),
+        ] {
             let mut current = copied.clone();
             current[field] = value;
             assert!(check_unchanged(&copied, &current).unwrap_err().contains(field));
@@ -320,34 +317,34 @@ mod tests {
     }
 
     #[test]
-    fn differing_record_is_replaced_only_if_it_is_a_copy() {
-        let own = |extra: Value| {
-            let deployment = json!({"spec": {"image": {"source": "http://a/new"}}});
-            let status = json!({"provision_state": "active", "deployment": deployment});
-            let node = json!({"spec": {"extra": extra, "lessee": "red"}, "status": status});
-            crate::output::from_json::<v1::Node>(node).unwrap()
+    fn second_takeover_needs_a_choice_that_frees_no_system_of_ironics() {
+        let check = |here: &str, there: &str, prefer| {
+            let own =
+                crate::output::from_json(json!({"status": {"provision_state": here}})).unwrap();
+            let item = json!({"provision_state": there, "extra": {FINISHED: "bessemer"}});
+            check_choice(&item, (!here.is_empty()).then_some(&own), prefer)
         };
-        let controlled = own(json!({ORIGIN: "ironic"}));
-        let same = json!({"provision_state": "active", "lessee": "red"});
-        assert_eq!(check_current(&same, &controlled), Ok(()));
-        for (field, value, named) in [
-            ("provision_state", json!("available"), "state is `active` here and `available`"),
-            ("lessee", Value::Null, "lessee is `red` here and unset"),
-            ("instance_info", json!({"image_source": "http://a/old"}), "http://a/old"),
-        ] {
-            let mut item = same.clone();
-            item[field] = value;
-            assert!(check_current(&item, &controlled).unwrap_err().contains(named), "{field}");
-            assert_eq!(check_current(&item, &own(json!({}))), Ok(()));
+        for here in ["", "active", "available", "manageable"] {
+            assert!(check(here, "available", None).unwrap_err().contains("--prefer"));
+            assert_eq!(check(here, "available", Some(Prefer::Ironic)), Ok(()));
+            assert_eq!(check(here, "active", Some(Prefer::Bessemer)).is_ok(), here == "active");
+        }
+    }
+
+    #[test]
+    fn flag_that_ironics_state_would_drop_is_refused() {
+        let item = json!({"provision_state": "available"});
+        for flag in ["protected", "retired"] {
+            let refusal =
+                check_choice(&item, Some(&node(json!({flag: true}))), Some(Prefer::Ironic));
+            assert!(refusal.unwrap_err().contains(flag));
         }
     }
 
     #[test]
     fn conflicting_root_device_is_refused() {
         let with = |size: u32| json!({"properties": {"root_device": {"size": size}}});
-        assert_eq!(check_root_device(&with(480), &node(with(480))), Ok(()));
-        assert!(
-            check_root_device(&with(960), &node(with(480))).unwrap_err().contains("root_device")
-        );
+        assert_eq!(check_mergeable(&with(480), &node(with(480))), Ok(()));
+        assert!(check_mergeable(&with(960), &node(with(480))).unwrap_err().contains("root_device"));
     }
 }

@@ -1,110 +1,121 @@
 //! Decides which nodes an import may touch, by which system controls them, and runs a takeover.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use bessemer_client::Error;
 use bessemer_proto::{message, v1};
 use futures::{StreamExt, stream};
 use prost_types::FieldMask;
 use serde_json::Value;
 
-use super::{AT_ONCE, Outcome, PORT, PORTGROUP, Run, is_observed, text};
-use crate::commands::import::takeover;
-use crate::commands::node::state;
+use super::{AT_ONCE, Outcome, PORT, PORTGROUP, Run, is_observed, records, text};
+use crate::commands::import::takeover::{self, Prefer};
 use crate::failure::Failure;
 use crate::files::inventory::node;
-use crate::output::print;
+use crate::output::{escaped, print};
 
 impl Run<'_> {
     /// Returns the nodes to import, and reports the others.
     pub(super) async fn admit(&mut self, items: Vec<Value>) -> Result<Vec<Value>, Failure> {
         let mut controlled = BTreeSet::new();
-        if self.observe_only || self.take_over || items.iter().any(takeover::is_marked) {
+        let mut observed = BTreeMap::new();
+        let has_takeover =
+            items.iter().any(|it| takeover::is_marked(it) || takeover::was_taken_over(it));
+        if self.observe_only || self.take_over || has_takeover {
             for node in self.session.client.all_nodes(&v1::NodeFilter::default()).await? {
                 let id = node.metadata.clone().unwrap_or_default().id;
-                if !is_observed(&node) {
+                if is_observed(&node) {
+                    observed.insert(id, node);
+                } else {
                     controlled.insert(id);
-                } else if self.take_over {
-                    self.replaced.insert(id, node);
                 }
             }
         }
         let mut admitted = Vec::new();
         for item in items {
             let is_controlled = controlled.contains(&text(&item, "uuid"));
+            let is_in_pilot =
+                self.observe_only || self.take_over || takeover::was_taken_over(&item);
             // Ironic's record of a node ends with its takeover.
             if takeover::is_marked(&item) && is_controlled {
                 self.report("node", &item, Ok(false))?;
             } else if takeover::is_marked(&item) && !self.take_over {
-                let reason = "it was taken over, but this site does not control it; repeat \
-                              --take-over, or end its maintenance in Ironic";
-                self.report("node", &item, Err(reason.to_owned()))?;
-            } else if is_controlled && (self.observe_only || self.take_over) {
+                self.skip_marked(&item, "a takeover has put it into maintenance in Ironic").await?;
+            } else if is_controlled && is_in_pilot {
                 let reason = "both Ironic and this site control it; if Ironic's record is the \
                               current one, set driver_info.observe_only=true here first";
                 self.report("node", &item, Err(reason.to_owned()))?;
+            } else if takeover::was_taken_over(&item)
+                && let Some(own) = observed.get(&text(&item, "uuid")).filter(|_| !self.take_over)
+            {
+                self.report("node", &item, takeover::check_returned(&item, own).map(|()| false))?;
             } else {
                 admitted.push(item);
             }
         }
-        if self.take_over { self.stop_ironic(admitted).await } else { Ok(admitted) }
+        if !self.take_over {
+            return Ok(admitted);
+        }
+        self.replaced = observed;
+        Box::pin(self.stop_ironic(admitted)).await
     }
 
-    /// Puts the nodes that can be taken over into maintenance, and returns them as they are then.
-    async fn stop_ironic(&self, items: Vec<Value>) -> Result<Vec<Value>, Failure> {
-        let ironic = &self.ironic;
-        let stop = async |item: &Value| {
-            let id = text(item, "uuid");
-            let spec = self.check_takeover(item)?.spec.unwrap_or_default();
-            takeover::check_login(&self.session.client, spec, self.replaced.get(&id)).await?;
-            // The probes of a rack take a while.
-            let item = ironic.node(&id).await?;
-            self.check_takeover(&item)?;
-            if !self.dry_run && !takeover::is_marked(&item) {
-                ironic.set_maintenance(&id, &takeover::reason_for(&item)).await?;
-            }
-            Ok::<_, String>(())
-        };
+    /// Puts the nodes that can be taken over into maintenance, and returns those to copy.
+    async fn stop_ironic(&mut self, items: Vec<Value>) -> Result<Vec<Value>, Failure> {
+        let stop = |item| self.stop_node(item, &items);
         let results: Vec<_> = stream::iter(&items).map(stop).buffered(AT_ONCE).collect().await;
-        let unfinished = "nodes may be left in maintenance in Ironic; repeat the command";
-        let current = ironic.nodes().await.map_err(|it| it.hint(unfinished))?;
+        let marked = self.ironic.nodes().await?.into_iter().filter(takeover::is_marked);
+        self.marked = marked.map(|it| (text(&it, "uuid"), it)).collect();
+        let keeps_record = self.prefer == Some(Prefer::Bessemer);
         let mut stopped = Vec::new();
         for (item, result) in items.iter().zip(results) {
-            let current = current.iter().find(|it| it["uuid"] == item["uuid"]);
-            let new = text(current.unwrap_or(item), "provision_state");
-            let old = self.replaced.get(&text(item, "uuid")).map(state);
-            if let Some(old) = old.filter(|old| result.is_ok() && *old != new) {
-                let name = Self::name(item);
-                eprintln!("note: {name} is `{old}` here, and gets Ironic's state `{new}`");
+            let name = Self::name(item);
+            let marked = self.marked.get(&text(item, "uuid"));
+            let mut item = takeover::unmarked(marked.unwrap_or(item));
+            let result = result.and_then(|()| self.check_takeover(&item));
+            let own = self.replaced.get(&text(&item, "uuid"));
+            if let Some(own) = own.filter(|_| result.is_ok() && !keeps_record) {
+                takeover::notes(&item, own).iter().for_each(|it| eprintln!("note: {name} {it}"));
+                takeover::keep_flags(&mut item, own);
             }
-            match (result, current.filter(|it| takeover::is_marked(it)).cloned()) {
-                (Err(reason), _) => self.report("node", item, Err(reason))?,
-                (Ok(()), _) if self.dry_run => {
-                    print(&format!("would take over node {}\n", Self::name(item)))?;
+            match (result, marked) {
+                (Err(cause), Some(marked)) => self.skip_marked(marked, &cause).await?,
+                (Err(cause), None) => self.report("node", &item, Err(cause))?,
+                _ if self.dry_run => print(&format!("would take over node {name}\n"))?,
+                (_, None) => {
+                    self.report("node", &item, Err("Ironic does not show the maintenance".into()))?;
                 }
-                (Ok(()), None) => {
-                    self.report("node", item, Err("Ironic does not show the maintenance".into()))?;
+                (Ok(wanted), _) if keeps_record => {
+                    let updated = records::set_login(&self.session.client, wanted).await;
+                    Box::pin(self.finish_takeover(&item, updated.map(|()| false))).await?;
                 }
-                (Ok(()), Some(mut current)) => {
-                    takeover::unmark(&mut current);
-                    if let Some(node) = self.replaced.get(&text(item, "uuid")) {
-                        takeover::keep_flags(&mut current, node);
-                    }
-                    stopped.push(current);
-                }
+                _ => stopped.push(item),
             }
         }
         Ok(stopped)
     }
 
+    async fn stop_node(&self, item: &Value, selected: &[Value]) -> Result<(), String> {
+        let client = &self.session.client;
+        let id = text(item, "uuid");
+        let own = self.replaced.get(&id);
+        let wanted = self.check_takeover(item)?;
+        records::check_conflicts(client, wanted.clone(), own.is_some(), selected).await?;
+        records::check_login(client, wanted.spec.unwrap_or_default(), own).await?;
+        // The probes of a rack take a while.
+        let item = self.ironic.node(&id).await?;
+        self.check_takeover(&item)?;
+        if !self.dry_run && !takeover::is_marked(&item) {
+            self.has_marked.set(true);
+            self.ironic.set_maintenance(&id, &takeover::reason_for(&item)).await?;
+        }
+        Ok(())
+    }
+
     /// Returns the name and spec that the node will get.
     fn check_takeover(&self, item: &Value) -> Result<v1::CreateNodeRequest, String> {
         takeover::check_at_rest(item)?;
-        if let Some(own) = self.replaced.get(&text(item, "uuid")) {
-            takeover::check_root_device(item, own)?;
-            if !self.prefer_ironic {
-                takeover::check_current(item, own)?;
-            }
-        }
+        takeover::check_choice(item, self.replaced.get(&text(item, "uuid")), self.prefer)?;
         self.request(item, &mut Vec::new())
     }
 
@@ -112,23 +123,24 @@ impl Run<'_> {
     pub(super) async fn reset_replaced(
         &self,
         items: Vec<Value>,
-        ports: &[Value],
+        ports_and_groups: &[Value],
     ) -> Result<Vec<Value>, Failure> {
         let client = &self.session.client;
         let mut ready = Vec::new();
         for item in items {
             let id = text(&item, "uuid");
             let reset = async {
-                takeover::reset(client, &item, self.check_takeover(&item)?)
-                    .await
-                    .map_err(|it| it.to_string())?;
-                takeover::delete_other_ports(client, &id, ports).await.map_err(|it| it.to_string())
+                let Some(read) = self.replaced.get(&id) else { return Ok(()) };
+                let own = records::get(client, &id).await?;
+                takeover::check_unchanged_here(read, &own)?;
+                let wanted = self.request(&item, &mut Vec::new())?;
+                records::reset(client, &own, &item, wanted).await.map_err(|it| it.to_string())?;
+                let deleted = records::delete_other_ports(client, &id, ports_and_groups).await;
+                deleted.map_err(|it| it.to_string())
             };
-            let reset = Box::pin(reset);
-            let result = if self.replaced.contains_key(&id) { reset.await } else { Ok(()) };
-            match result {
+            match Box::pin(reset).await {
                 Ok(()) => ready.push(item.clone()),
-                Err(reason) => Box::pin(self.finish_takeover(&item, Err(reason))).await?,
+                Err(cause) => self.skip_marked(&item, &cause).await?,
             }
         }
         Ok(ready)
@@ -166,20 +178,41 @@ impl Run<'_> {
         item: &Value,
         copied: Outcome,
     ) -> Result<(), Failure> {
+        let client = &self.session.client;
+        let id = text(item, "uuid");
         let finish = async {
             copied?;
-            let id = text(item, "uuid");
             let current = self.ironic.node(&id).await?;
-            takeover::check_unchanged(item, &current)?;
+            takeover::check_unchanged(&self.marked[&id], &current)?;
             takeover::check_at_rest(&current)?;
-            takeover::end_observation(&self.session.client, &id).await.map_err(|it| it.to_string())
+            self.ironic.set_extra(&id, takeover::FINISHED, "bessemer").await?;
+            records::set_observed(client, &id, false).await?;
+            records::get(client, &id).await
+        };
+        let node = match finish.await {
+            Ok(node) => node,
+            Err(cause) => return self.skip_marked(item, &cause).await,
         };
         let name = Self::name(item);
-        let Err(cause) = finish.await else { return print(&format!("took over node {name}\n")) };
-        let reason = format!(
-            "{cause}. This site does not control it; repeat the command, or return it with \
-             `baremetal node maintenance unset {name}`"
-        );
-        self.report("node", item, Err(reason))
+        for warning in node.status.iter().flat_map(|it| &it.warnings) {
+            eprintln!("warning: {name}: {}", escaped(warning));
+        }
+        print(&format!("took over node {name}\n"))
+    }
+
+    /// Reports a node that a takeover has put into maintenance, and which system controls it.
+    async fn skip_marked(&self, item: &Value, cause: &str) -> Result<(), Failure> {
+        let request = message!(v1::GetNodeRequest { node: text(item, "uuid") });
+        let control = match Box::pin(self.session.client.get_node(request)).await {
+            Ok(node) if !is_observed(&node) => {
+                "This site controls it now; keep it in maintenance in Ironic".to_owned()
+            }
+            Ok(_) | Err(Error::Refused(_)) => {
+                let marked = self.marked.get(&text(item, "uuid")).unwrap_or(item);
+                takeover::remedy(marked, &Self::name(item))
+            }
+            Err(_) => "It is in maintenance in Ironic; repeat the command".to_owned(),
+        };
+        self.report("node", item, Err(format!("{cause}. {control}")))
     }
 }

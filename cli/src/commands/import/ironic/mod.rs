@@ -2,6 +2,7 @@
 //! machine.
 
 mod control;
+mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -70,10 +71,10 @@ pub(crate) struct Import {
     /// them from now on
     #[arg(long, requires = "selection", conflicts_with = "observe_only")]
     take_over: bool,
-    /// Also take over the nodes whose record here differs from Ironic's and may be the newer one.
-    /// A deployment that only this site knows is forgotten, and can then be overwritten
-    #[arg(long, requires = "take_over")]
-    prefer_ironic: bool,
+    /// The record that is right, for nodes that were taken over before. With `ironic`, the
+    /// deployments, allocations and fields that only this site knows are forgotten
+    #[arg(long, value_name = "SYSTEM", requires = "take_over")]
+    prefer: Option<takeover::Prefer>,
     /// List what would be created and what does not carry over, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -88,7 +89,11 @@ struct Run<'a> {
     dry_run: bool,
     observe_only: bool,
     take_over: bool,
-    prefer_ironic: bool,
+    prefer: Option<takeover::Prefer>,
+    /// Whether this run may have put a node into maintenance in Ironic.
+    has_marked: std::cell::Cell<bool>,
+    /// Ironic's nodes as they were at the start of that maintenance, by id.
+    marked: BTreeMap<String, Value>,
     /// The observed nodes whose records a takeover replaces, by id.
     replaced: BTreeMap<String, v1::Node>,
     passwords: Map<String, Value>,
@@ -131,7 +136,9 @@ impl Import {
             dry_run: self.dry_run,
             observe_only: self.observe_only,
             take_over: self.take_over,
-            prefer_ironic: self.prefer_ironic,
+            prefer: self.prefer,
+            has_marked: false.into(),
+            marked: BTreeMap::new(),
             replaced: BTreeMap::new(),
             passwords: passwords.transpose()?.unwrap_or_default(),
             settings: session
@@ -146,6 +153,23 @@ impl Import {
 
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let mut run = self.prepare(session).await?;
+        if let Err(failure) = Box::pin(self.copy(&mut run)).await {
+            let hint = "nodes may be left in maintenance in Ironic; repeat the command";
+            let has_marked = run.has_marked.get();
+            return Err(if has_marked { failure.after_change().hint(hint) } else { failure });
+        }
+        if self.observe_only && !self.dry_run {
+            // Starts the probes, so that `doctor` has their results sooner.
+            session.client.get_diagnosis(v1::GetDiagnosisRequest::default()).await.ok();
+        }
+        match run.skipped.get() {
+            0 => Ok(()),
+            count => Err(Failure::failed(format!("{count} items were skipped"))
+                .hint("correct the causes above and repeat the command")),
+        }
+    }
+
+    async fn copy(&self, run: &mut Run<'_>) -> Result<(), Failure> {
         let ironic = run.ironic.clone();
         let all = ironic.nodes().await?;
         let mut excluded: BTreeSet<_> = all.iter().map(|it| text(it, "uuid")).collect();
@@ -194,21 +218,13 @@ impl Import {
                 run.report(&kind.replace('_', " "), item, run.template(kind, item).await)?;
             }
         }
-        let nodes = Box::pin(run.reset_replaced(nodes, &ports)).await?;
+        let nodes =
+            Box::pin(run.reset_replaced(nodes, &[&ports[..], &portgroups].concat())).await?;
         Box::pin(run.nodes(
             &nodes,
             [("port group", &portgroups), ("port", &ports), ("allocation", &allocations)],
         ))
-        .await?;
-        if self.observe_only && !self.dry_run {
-            // Starts the probes, so that `doctor` has their results sooner.
-            session.client.get_diagnosis(v1::GetDiagnosisRequest::default()).await.ok();
-        }
-        match run.skipped.get() {
-            0 => Ok(()),
-            count => Err(Failure::failed(format!("{count} items were skipped"))
-                .hint("correct the causes above and repeat the command")),
-        }
+        .await
     }
 }
 
@@ -236,6 +252,13 @@ impl Run<'_> {
                         continue;
                     }
                     node if !ids.contains(&node) => Err("its node is skipped".to_owned()),
+                    // Ironic replaces allocations all the time, and a takeover copies the last.
+                    node if kind == "allocation"
+                        && self.has_other_allocation(&node, item).await =>
+                    {
+                        self.lost(kind, item, "it replaces another; --take-over copies it")?;
+                        continue;
+                    }
                     node => match self.part_of_node(kind, item, node.clone()).await {
                         Ok(false) => Box::pin(self.refresh(kind, item)).await.map(|()| false),
                         outcome => outcome,
@@ -278,6 +301,15 @@ impl Run<'_> {
             .await
             .into_iter()
             .collect()
+    }
+
+    async fn has_other_allocation(&self, node: &str, item: &Value) -> bool {
+        if !self.observe_only {
+            return false;
+        }
+        let own = Box::pin(records::get(&self.session.client, node)).await;
+        let own = own.ok().and_then(|it| it.status).unwrap_or_default().allocation_id;
+        !own.is_empty() && item["uuid"] != own
     }
 
     fn name(item: &Value) -> String {
@@ -371,6 +403,15 @@ impl Run<'_> {
     }
 
     async fn part_of_node(&self, kind: &str, item: &Value, node: String) -> Outcome {
+        if self.take_over
+            && let Ok(other) =
+                Box::pin(records::node_of(&self.session.client, kind, text(item, "uuid"))).await
+            && other != node
+        {
+            return Err(format!(
+                "the {kind} belongs to node {other} here; delete it here, or select that node too"
+            ));
+        }
         let (client, id, command_id) = (&self.session.client, text(item, "uuid"), String::new());
         match kind {
             "port" => {
@@ -428,6 +469,12 @@ impl Run<'_> {
         let (client, id) = (&self.session.client, text(item, "uuid"));
         let get = || client.get_node(v1::GetNodeRequest { node: id.clone(), ..Default::default() });
         if let Ok(node) = get().await {
+            // Without its own key, the node is observed only until the site's setting ends.
+            let info = node.spec.as_ref().and_then(|it| it.driver_info.as_ref());
+            let has_key = info.is_some_and(|it| it.fields.contains_key(observe_only::KEY));
+            if self.observe_only && !has_key && !self.dry_run {
+                records::set_observed(client, &id, true).await?;
+            }
             return self.correct_passwords(item, &node).await.map(|()| false);
         }
         let request = self.request(item, lost)?;
@@ -460,6 +507,9 @@ impl Run<'_> {
             item["driver_info"][observe_only::KEY] = true.into();
         }
         item["network_interface"] = Value::Null;
+        if let Some(extra) = item["extra"].as_object_mut() {
+            extra.remove(takeover::FINISHED);
+        }
         if let Some(info) = item["instance_info"].as_object_mut() {
             lost.extend(
                 info.iter()
@@ -489,13 +539,16 @@ impl Run<'_> {
         })
     }
 
-    /// Gives a node whose verification has failed the secrets of this run.
+    /// Gives a node whose login may be wrong the secrets of this run.
     async fn correct_passwords(&self, item: &Value, node: &v1::Node) -> Result<(), String> {
         let mut unmasked = item.clone();
         let has_failed = state(node) == "enroll"
             && node.status.as_ref().is_some_and(|status| !status.last_error.is_empty());
+        // An `available` node is imported without a verification.
+        let is_unread = |it: &v1::NodeStatus| it.power_state == 0 || !it.fault.is_empty();
+        let is_unread = self.observe_only && node.status.as_ref().is_some_and(is_unread);
         if self.dry_run
-            || !has_failed
+            || !(has_failed || is_unread)
             || !has_mask(&item["driver_info"])
             || self.unmask(&mut unmasked).is_err()
         {
@@ -707,7 +760,10 @@ impl Run<'_> {
                     .await?;
             }
         }
+        // Ironic ends that maintenance by itself, and an observed node's copy would stay.
+        let is_passing = self.observe_only && item["fault"] == "power failure";
         if item["maintenance"] == true
+            && !is_passing
             && !node.status.as_ref().is_some_and(|status| status.maintenance)
         {
             let request = v1::SetNodeMaintenanceRequest {
