@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::machine::rules::observe_only;
 use bessemer_domain::machine::rules::power::is_power_change;
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::ids::NodeId;
@@ -38,6 +39,9 @@ struct Watch {
     metrics: Metrics,
     rounds: Mutex<PowerSyncSchedule>,
     flaps: Mutex<HashMap<NodeId, Flaps>>,
+    /// Whether each node was under this site's control when its record last matched a reading.
+    /// If not, the other system may have changed the power since, and that must not be reverted.
+    was_controlled: Mutex<HashMap<NodeId, bool>>,
     force: bool,
 }
 
@@ -55,8 +59,15 @@ pub(crate) async fn run(
     let interval = Duration::from_secs(interval_seconds.into());
     let passed_max = (recovery_seconds / interval_seconds).saturating_sub(1);
     let rounds = Mutex::new(PowerSyncSchedule::new(tries.get(), passed_max));
-    let watch =
-        Arc::new(Watch { gate, rejected_logins, metrics, rounds, flaps: Mutex::default(), force });
+    let watch = Arc::new(Watch {
+        gate,
+        rejected_logins,
+        metrics,
+        rounds,
+        flaps: Mutex::default(),
+        was_controlled: Mutex::default(),
+        force,
+    });
     let mut looks = JoinSet::new();
     let mut begin = Instant::now();
     loop {
@@ -87,6 +98,17 @@ impl Watch {
         self.flaps.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn was_controlled(&self) -> MutexGuard<'_, HashMap<NodeId, bool>> {
+        self.was_controlled.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Before this conductor's first reading, only the node's key shows an earlier observation.
+    fn may_force(&self, node: &Node) -> bool {
+        let was_controlled = self.was_controlled().get(&node.id).copied();
+        self.force
+            && was_controlled.unwrap_or(!node.spec.driver_info.contains_key(observe_only::KEY))
+    }
+
     /// The nodes of the next round. Waits for the lease, without which this conductor has no nodes.
     async fn begin(&self) -> Vec<NodeId> {
         let mut lease = self.gate.cluster.lease.clone();
@@ -94,6 +116,7 @@ impl Watch {
         lease.wait_for(|lease| lease.is_held(std::time::Instant::now())).await.ok();
         let state = self.gate.cluster.replica.state();
         self.flaps().retain(|id, _| state.node(*id).is_some());
+        self.was_controlled().retain(|id, _| state.node(*id).is_some());
         self.rounds().begin(&state, &self.gate.cluster.own.id)
     }
 
@@ -114,7 +137,11 @@ impl Watch {
         // The lease can end in the middle of a round.
         let node = cluster.replica.state().node(id).filter(|_| cluster.has_lease()).cloned();
         let Some(node) = node else { return };
+        let is_observed = cluster.replica.look(|it| it.is_observe_only(&node.spec));
         let mut seen = power_of(self, &node).await;
+        if is_observed || (seen.is_ok() && !is_power_change(&node, &seen)) {
+            self.was_controlled().insert(id, !is_observed);
+        }
 
         if seen.is_ok() && is_power_change(&node, &seen) {
             // Only the power state of the node's own machine is recorded, and later enforced.
@@ -169,7 +196,7 @@ impl Watch {
             conductor: conductor.clone(),
             incarnation: *incarnation,
             seen,
-            force: self.force,
+            force: self.may_force(node),
         };
         // The next round reads the state again.
         if let Err(rejection) = cluster.propose(body).await {
