@@ -1,6 +1,7 @@
 //! Tries a sequence of requests on a copy of the state, through the checks that they would meet.
 
 use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::ProvisionState;
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::queries::warnings::of_network;
@@ -72,7 +73,15 @@ impl Api {
                 return Ok(of_network(&checked.spec, &[]));
             }
         };
-        self.try_command(state, body).map(|()| None)
+        let node = if let CommandBody::CreateNode { node, .. }
+        | CommandBody::UpdateNode { node, .. } = body
+        {
+            Some(node)
+        } else {
+            None
+        };
+        self.try_command(state, body)?;
+        Ok(node.and_then(|node| observed_holder_warning(state, node)))
     }
 
     async fn try_order(
@@ -110,4 +119,11 @@ impl Api {
             Err(rejection) => Err(rejection.into()),
         }
     }
+}
+
+fn observed_holder_warning(state: &State, node: NodeId) -> Option<String> {
+    let holder = state.node(state.duplicate(node)?.of)?;
+    let name = holder.label();
+    let warning = format!("node {name} is observe_only and has the same machine");
+    state.is_observe_only(&holder.spec).then_some(warning)
 }
