@@ -7,13 +7,11 @@ import json
 import sys
 from functools import partial
 
-from pilot import MARK, PASSWORD, Pilot
+import outdated
+from pilot import MARK, MIDWAY, PASSWORD, Pilot
 from testbed.checks import check_contains, run_checks
 from testbed.cluster import Cluster
 from testbed.redfish import Json
-
-# A takeover sends this after it has set the maintenance and read the node again, and before the reset.
-MIDWAY = "GET /v1/runbooks"
 
 
 def operation_that_starts_during_the_probe_is_left_alone(pilot: Pilot) -> None:
@@ -222,12 +220,12 @@ def second_takeover_keeps_a_deployment_made_in_ironic(pilot: Pilot) -> None:
 def old_manifest_does_not_move_the_control(pilot: Pilot) -> None:
     node = pilot.node()
     pilot.take_over(node)
-    for outdated in True, False:
-        spec = {"driver": "redfish", "driver_info": {"observe_only": outdated}}
+    for old in True, False:
+        spec = {"driver": "redfish", "driver_info": {"observe_only": old}}
         manifest = {"kind": "Node", "metadata": {"name": node["name"]}, "spec": spec}
         file = pilot.cluster.write("fleet.yaml", json.dumps(manifest))
         check_contains(pilot.cli(f"apply -f {file} --yes", status=2), "observe_only differs", "the refusal")
-        assert pilot.is_observed(node) != outdated
+        assert pilot.is_observed(node) != old
         pilot.give_back(node)
 
 
@@ -286,6 +284,7 @@ CHECKS = [
     old_manifest_does_not_move_the_control,
     duplicate_cannot_change_an_observed_machine,
     repeated_observation_only_adds_and_reports,
+    *outdated.CHECKS,
 ]
 
 

@@ -14,6 +14,8 @@ from testbed.redfish import SYSTEM, Bmc, Json, System
 
 USER, PASSWORD = "operator", "bmc-password"
 MARK = "taken over by Bessemer"
+# A takeover sends this after it has set the maintenance and read the node again, and before the reset.
+MIDWAY = "GET /v1/runbooks"
 
 
 class Pilot:

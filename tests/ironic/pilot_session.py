@@ -135,7 +135,7 @@ def cli_orders_are_refused(pilot: Pilot) -> None:
         "boot-mode bios RACK-n1",
         "secure-boot on RACK-n1",
         "set RACK-n4 --boot-device network",
-        "set RACK-n4 --unset driver_info.observe_only",
+        "set r1-n4 --unset driver_info.observe_only",
         "console RACK-n4",
     ]
     assert_refused(pilot, *(f"node {order.replace('RACK', rack)}" for rack in RACKS for order in orders))
@@ -250,6 +250,8 @@ def takeover_without_a_login_changes_nothing(pilot: Pilot) -> None:
 
 
 def takeover_dry_run_changes_nothing(pilot: Pilot) -> None:
+    assert "r1-n3: automated_clean is true here" in pilot.run_import(f"{TAKE_OVER} --dry-run", status=1).output
+    pilot.cli("node set r1-n3 --automated-clean false")
     with pilot.unchanged_site(), pilot.unchanged_ledger():
         report = pilot.run_import(f"{TAKE_OVER} --dry-run")
     assert report.nodes("would take over") == set(RACK_1), report

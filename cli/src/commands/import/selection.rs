@@ -27,6 +27,11 @@ impl Selection {
         !self.nodes.is_empty() || self.select.is_some()
     }
 
+    /// A takeover's own maintenance must not hide a node from its repetition.
+    pub(super) fn selector_matches(&self, node: &Value) -> bool {
+        self.select.as_ref().is_none_or(|selector| matches(selector, &unmarked(node)))
+    }
+
     pub(super) fn apply(&self, mut nodes: Vec<Value>) -> Result<Vec<Value>, Failure> {
         let wanted: BTreeSet<_> = self.nodes.iter().flat_map(NodeRange::names).collect();
         let known: BTreeSet<_> = nodes.iter().flat_map(names).collect();
@@ -41,8 +46,7 @@ impl Selection {
             let name = field.as_str();
             return Err(Failure::refused(format!("--select: Ironic's nodes have no `{name}`")));
         }
-        // A takeover's own maintenance must not hide a node from its repetition.
-        nodes.retain(|node| matches(selector, &unmarked(node)));
+        nodes.retain(|node| self.selector_matches(node));
         if nodes.is_empty() {
             return Err(Failure::refused("no node of Ironic matches --select"));
         }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::ironic::{has_mask, text};
 use crate::commands::node::state;
-use crate::files::inventory::node::{OPTIONAL, SAME};
+use crate::files::inventory::node::{OPTIONAL, SAME, is_empty};
 use crate::output::json;
 
 /// The maintenance reason in Ironic, by which later imports recognize the node.
@@ -129,7 +129,19 @@ pub(super) fn notes(item: &Value, node: &v1::Node) -> Vec<String> {
     if !kept.is_empty() {
         notes.push(format!("keeps what only this site has set: {}", kept.join(", ")));
     }
+    let missing: Vec<_> = (item["driver_info"].as_object().into_iter().flatten())
+        .filter(|(key, value)| !is_copied(key, value) && own["driver_info"][key].is_null())
+        .map(|(key, _)| key.as_str())
+        .collect();
+    if !missing.is_empty() {
+        notes.push(format!("lacks these keys of Ironic's driver_info: {}", missing.join(", ")));
+    }
     notes
+}
+
+/// Whether a takeover copies this entry of Ironic's `driver_info`.
+fn is_copied(key: &str, value: &Value) -> bool {
+    has_mask(value) || IRONICS_KEYS.iter().any(|it| key.ends_with(it))
 }
 
 fn setting<'a>(node: &'a Value, path: &str) -> Option<&'a Value> {
@@ -171,10 +183,12 @@ pub(super) fn keep_settings(item: &mut Value, own: &v1::NodeSpec) {
     let object =
         |it: &Option<_>| bessemer_wire::json::from_proto("", it.as_ref()).unwrap_or_default();
     let mut driver_info = object(&own.driver_info);
-    driver_info.remove(PRIVILEGE_LEVEL);
+    for key in [PRIVILEGE_LEVEL, "ipmi_port", "redfish_system_id"] {
+        driver_info.remove(key);
+    }
     for (key, value) in item["driver_info"].as_object().into_iter().flatten() {
         let is_masked = driver_info.get(key).is_some_and(has_mask);
-        if is_masked || IRONICS_KEYS.iter().any(|it| key.ends_with(it)) {
+        if is_masked || is_copied(key, value) {
             driver_info.insert(key.clone(), value.clone());
         }
     }
@@ -206,6 +220,31 @@ pub(super) fn keep_settings(item: &mut Value, own: &v1::NodeSpec) {
     }
 }
 
+/// The reason why Ironic's record may be the outdated one.
+fn doubt(item: &Value, own: Option<&v1::Node>) -> Option<&'static str> {
+    if was_taken_over(item) {
+        return Some("it was taken over before, so Ironic may not know what runs on it");
+    }
+    let changed = text(item, "provision_updated_at").parse::<Timestamp>().unwrap_or_default();
+    let deployed = own?.status.as_ref()?.deployment.as_ref()?.requested_at?;
+    (item["provision_state"] != "active" && deployed.seconds > changed.seconds)
+        .then_some("it was deployed here after its last change in Ironic")
+}
+
+/// `--prefer` does not apply to a node whose record here is only an old copy of Ironic's.
+pub(super) fn keeps_record(item: &Value, own: Option<&v1::Node>, prefer: Option<Prefer>) -> bool {
+    prefer == Some(Prefer::Bessemer) && doubt(item, own).is_some()
+}
+
+/// A field that reserves the machine in Ironic, and has another value here.
+fn claim_only_in_ironic(item: &Value, node: &v1::Node) -> Option<&'static str> {
+    let mut own = json(&node.spec.clone().unwrap_or_default());
+    own["instance_uuid"] = node.status.as_ref().map(|it| it.allocation_id.as_str()).into();
+    ["instance_uuid", "protected", "retired", "owner", "lessee"]
+        .into_iter()
+        .find(|it| !is_empty(&item[it]) && item[it] != false && item[it] != own[it])
+}
+
 /// Checks that the record which the takeover will use is known to be the right one.
 pub(super) fn check_choice(
     item: &Value,
@@ -215,23 +254,19 @@ pub(super) fn check_choice(
     let there = text(item, "provision_state");
     let here = own.map_or_else(|| "unknown".to_owned(), |it| format!("`{}`", state(it)));
     let states = format!("it is {here} here and `{there}` in Ironic");
-    if prefer == Some(Prefer::Bessemer) {
+    if keeps_record(item, own, prefer) {
         // Ironic's system, or the data that it has not erased, must not be handed out.
         let is_safe = |own| own == there || (own == "active" && there == "available");
         if !own.is_some_and(|it| is_safe(state(it))) {
             return Err(format!("{states}; make the states equal, or use --prefer ironic"));
         }
-        return Ok(());
+        return own.and_then(|it| claim_only_in_ironic(item, it)).map_or(Ok(()), |field| {
+            Err(format!(
+                "its `{field}` in Ironic would be lost; unset it there, or use --prefer ironic"
+            ))
+        });
     }
-    let changed = text(item, "provision_updated_at").parse::<Timestamp>().unwrap_or_default();
-    let deployed = own.and_then(|it| it.status.as_ref()?.deployment.as_ref()?.requested_at);
-    let doubt = if was_taken_over(item) {
-        Some("it was taken over before, so Ironic may not know what runs on it")
-    } else {
-        let is_later = there != "active" && deployed.is_some_and(|it| it.seconds > changed.seconds);
-        is_later.then_some("it was deployed here after its last change in Ironic")
-    };
-    if let Some(doubt) = doubt.filter(|_| prefer.is_none()) {
+    if let Some(doubt) = doubt(item, own).filter(|_| prefer.is_none()) {
         return Err(format!(
             "{doubt}; {states}. Check the machine, and name the record that is right with --prefer"
         ));
@@ -243,12 +278,14 @@ pub(super) fn check_choice(
 pub(super) fn check_returned(item: &Value, own: &v1::Node) -> Result<(), String> {
     let there = text(item, "provision_state");
     let here = state(own);
-    if here == there || here == "available" {
+    let has_other_instance = claim_only_in_ironic(item, own) == Some("instance_uuid");
+    if (here == there && !has_other_instance) || here == "available" {
         return Ok(());
     }
+    let instance = if has_other_instance { ", with another instance" } else { "" };
     Err(format!(
-        "this site has returned it as `{here}`, and it is `{there}` in Ironic; unless Ironic has \
-         changed the machine since, correct its record there before it is overwritten"
+        "this site has returned it as `{here}`, and it is `{there}` in Ironic{instance}; unless \
+         Ironic has changed the machine since, correct its record there before it is overwritten"
     ))
 }
 

@@ -5,13 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bessemer_client::Error;
 use bessemer_proto::{message, v1};
 use futures::{StreamExt, stream};
-use prost_types::FieldMask;
 use serde_json::Value;
 
-use super::{AT_ONCE, Outcome, PORT, PORTGROUP, Run, is_observed, records, text};
-use crate::commands::import::takeover::{self, Prefer};
+use super::{AT_ONCE, Outcome, Run, is_observed, records, text};
+use crate::commands::import::takeover;
 use crate::failure::Failure;
-use crate::files::inventory::node;
 use crate::output::{escaped, print};
 
 impl Run<'_> {
@@ -21,7 +19,7 @@ impl Run<'_> {
         let mut observed = BTreeMap::new();
         let has_takeover =
             items.iter().any(|it| takeover::is_marked(it) || takeover::was_taken_over(it));
-        if self.observe_only || self.take_over || has_takeover {
+        if self.is_pilot() || has_takeover {
             for node in self.session.client.all_nodes(&v1::NodeFilter::default()).await? {
                 let id = node.metadata.clone().unwrap_or_default().id;
                 if is_observed(&node) {
@@ -34,10 +32,11 @@ impl Run<'_> {
         let mut admitted = Vec::new();
         for item in items {
             let is_controlled = controlled.contains(&text(&item, "uuid"));
-            let is_in_pilot =
-                self.observe_only || self.take_over || takeover::was_taken_over(&item);
+            let is_in_pilot = self.is_pilot() || takeover::was_taken_over(&item);
             // Ironic's record of a node ends with its takeover.
-            if takeover::is_marked(&item) && is_controlled {
+            let is_stopped = takeover::is_marked(&item)
+                || (takeover::was_taken_over(&item) && item["maintenance"] == true);
+            if is_stopped && is_controlled {
                 self.report("node", &item, Ok(false))?;
             } else if takeover::is_marked(&item) && !self.take_over {
                 self.skip_marked(&item, "a takeover has put it into maintenance in Ironic").await?;
@@ -49,6 +48,9 @@ impl Run<'_> {
                 && let Some(own) = observed.get(&text(&item, "uuid")).filter(|_| !self.take_over)
             {
                 self.report("node", &item, takeover::check_returned(&item, own).map(|()| false))?;
+            } else if takeover::was_taken_over(&item) && !self.is_pilot() {
+                let reason = "it was taken over before; use --observe-only or --take-over";
+                self.report("node", &item, Err(reason.to_owned()))?;
             } else {
                 admitted.push(item);
             }
@@ -62,11 +64,18 @@ impl Run<'_> {
 
     /// Puts the nodes that can be taken over into maintenance, and returns those to copy.
     async fn stop_ironic(&mut self, items: Vec<Value>) -> Result<Vec<Value>, Failure> {
-        let stop = |item| self.stop_node(item, &items);
+        let passes = |item: &&Value| self.check_takeover(item).is_ok();
+        let accepted: Vec<_> = items.iter().filter(passes).cloned().collect();
+        let stop = |item| self.stop_node(item, &accepted);
         let results: Vec<_> = stream::iter(&items).map(stop).buffered(AT_ONCE).collect().await;
         let marked = self.ironic.nodes().await?.into_iter().filter(takeover::is_marked);
         self.marked = marked.map(|it| (text(&it, "uuid"), it)).collect();
-        let keeps_record = self.prefer == Some(Prefer::Bessemer);
+        for (id, item) in &self.marked {
+            if !takeover::was_taken_over(item) && items.iter().all(|it| it["uuid"] != *id) {
+                let name = Self::name(item);
+                eprintln!("warning: the takeover of {name} is unfinished; select it with --node");
+            }
+        }
         let mut stopped = Vec::new();
         for (item, result) in items.iter().zip(results) {
             let name = Self::name(item);
@@ -74,6 +83,13 @@ impl Run<'_> {
             let mut item = takeover::unmarked(marked.unwrap_or(item));
             let result = result.and_then(|()| self.check_takeover(&item));
             let own = self.replaced.get(&text(&item, "uuid"));
+            let keeps_record = takeover::keeps_record(&item, own, self.prefer);
+            // A new node's losses are reported when it is created.
+            if result.is_ok() && !keeps_record && (own.is_some() || self.dry_run) {
+                let mut lost = Vec::new();
+                self.request(&item, &mut lost).ok();
+                lost.iter().try_for_each(|what| self.lost("node", &item, what))?;
+            }
             if let Some(own) = own.filter(|_| result.is_ok() && !keeps_record) {
                 takeover::notes(&item, own).iter().for_each(|it| eprintln!("note: {name} {it}"));
                 takeover::keep_flags(&mut item, own);
@@ -101,7 +117,9 @@ impl Run<'_> {
         let own = self.replaced.get(&id);
         let wanted = self.check_takeover(item)?;
         records::check_conflicts(client, wanted.clone(), own.is_some(), selected).await?;
-        records::check_login(client, wanted.spec.unwrap_or_default(), own).await?;
+        let spec = wanted.spec.unwrap_or_default();
+        records::check_conductor(client, &spec).await?;
+        records::check_login(client, spec, own).await?;
         // The probes of a rack take a while.
         let item = self.ironic.node(&id).await?;
         self.check_takeover(&item)?;
@@ -114,6 +132,9 @@ impl Run<'_> {
 
     /// Returns the name and spec that the node will get.
     fn check_takeover(&self, item: &Value) -> Result<v1::CreateNodeRequest, String> {
+        if !self.selection.selector_matches(item) {
+            return Err("it no longer matches --select".to_owned());
+        }
         takeover::check_at_rest(item)?;
         takeover::check_choice(item, self.replaced.get(&text(item, "uuid")), self.prefer)?;
         self.request(item, &mut Vec::new())
@@ -146,33 +167,6 @@ impl Run<'_> {
         Ok(ready)
     }
 
-    /// Gives a port or port group of an observed node the values that it has in Ironic now.
-    pub(super) async fn refresh(&self, kind: &str, item: &Value) -> Result<(), String> {
-        let client = &self.session.client;
-        let id = text(item, "uuid");
-        let updated = match kind {
-            _ if !self.replaced.contains_key(&text(item, "node_uuid")) => Ok(()),
-            "port" => {
-                let paths = PORT.map(|it| format!("spec.{}", it.replace("_uuid", "_id"))).into();
-                let update_mask = Some(FieldMask { paths });
-                let spec = Some(node::message(item, &PORT)?);
-                client
-                    .update_port(message!(v1::UpdatePortRequest { port: id, spec, update_mask }))
-                    .await
-                    .map(drop)
-            }
-            "port group" => {
-                let get = message!(v1::GetPortgroupRequest { portgroup: id.clone() });
-                let version = client.get_portgroup(get).await.map_err(|it| it.to_string())?.version;
-                let spec = Some(node::message(item, &PORTGROUP)?);
-                let request = message!(v1::UpdatePortgroupRequest { portgroup: id, version, spec });
-                client.update_portgroup(request).await.map(drop)
-            }
-            _ => Ok(()),
-        };
-        updated.map_err(|it| it.to_string())
-    }
-
     pub(super) async fn finish_takeover(
         &self,
         item: &Value,
@@ -185,7 +179,11 @@ impl Run<'_> {
             let current = self.ironic.node(&id).await?;
             takeover::check_unchanged(&self.marked[&id], &current)?;
             takeover::check_at_rest(&current)?;
-            self.ironic.set_extra(&id, takeover::FINISHED, "bessemer").await?;
+            let recorded = self.ironic.set_extra(&id, takeover::FINISHED, "bessemer").await;
+            // Only the response may have been lost.
+            if recorded.is_err() && !takeover::was_taken_over(&self.ironic.node(&id).await?) {
+                recorded?;
+            }
             records::set_observed(client, &id, false).await?;
             records::get(client, &id).await
         };

@@ -2,6 +2,7 @@
 //! machine.
 
 mod control;
+mod parts;
 mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,6 +87,7 @@ type Outcome = Result<bool, String>;
 struct Run<'a> {
     session: &'a Session,
     ironic: Ironic,
+    selection: &'a Selection,
     dry_run: bool,
     observe_only: bool,
     take_over: bool,
@@ -114,7 +116,7 @@ fn is_observed(node: &v1::Node) -> bool {
 }
 
 impl Import {
-    async fn prepare<'a>(&self, session: &'a Session) -> Result<Run<'a>, Failure> {
+    async fn prepare<'a>(&'a self, session: &'a Session) -> Result<Run<'a>, Failure> {
         // An older member would store the key, and ignore it.
         if (self.observe_only || self.take_over)
             && session.client.get_status(v1::GetStatusRequest {}).await?.feature_level
@@ -133,6 +135,7 @@ impl Import {
         });
         Ok(Run {
             session,
+            selection: &self.selection,
             dry_run: self.dry_run,
             observe_only: self.observe_only,
             take_over: self.take_over,
@@ -192,7 +195,8 @@ impl Import {
         });
         let portgroups = list_of_nodes("portgroups/detail", "portgroups", 23).await?;
         let ports = list_of_nodes("ports/detail", "ports", 1).await?;
-        let allocations = list_of_nodes("allocations", "allocations", 52).await?;
+        let mut allocations = list_of_nodes("allocations", "allocations", 52).await?;
+        run.drop_outdated_conditions(&mut allocations, &nodes)?;
         let templates = ironic.list("deploy_templates?detail=true", "deploy_templates", 55).await?;
         let runbooks = ironic.list("runbooks?detail=true", "runbooks", 92).await?;
         for (path, key, kind) in [
@@ -244,6 +248,7 @@ impl Run<'_> {
         let ids: BTreeSet<_> = copied.iter().map(|(node, _)| text(node, "uuid")).collect();
         // A node whose allocation is missing must not become available to others.
         let mut incomplete = BTreeSet::new();
+        let mut new_ids = parts::NewIds::default();
         for (kind, items) in parts {
             for item in items {
                 let outcome = match text(item, "node_uuid") {
@@ -252,18 +257,13 @@ impl Run<'_> {
                         continue;
                     }
                     node if !ids.contains(&node) => Err("its node is skipped".to_owned()),
-                    // Ironic replaces allocations all the time, and a takeover copies the last.
-                    node if kind == "allocation"
-                        && self.has_other_allocation(&node, item).await =>
-                    {
+                    node if Box::pin(self.replaces_another(kind, item, &node)).await => {
                         self.lost(kind, item, "it replaces another; --take-over copies it")?;
                         continue;
                     }
-                    node => match self.part_of_node(kind, item, node.clone()).await {
-                        Ok(false) => Box::pin(self.refresh(kind, item)).await.map(|()| false),
-                        outcome => outcome,
-                    }
-                    .inspect_err(|_| incomplete.extend([node])),
+                    node => Box::pin(self.copy_part(kind, item, &mut new_ids))
+                        .await
+                        .inspect_err(|_| incomplete.extend([node])),
                 };
                 if outcome == Ok(true) && !is_empty(&item["candidate_nodes"]) {
                     self.lost(kind, item, "candidate_nodes")?;
@@ -273,6 +273,7 @@ impl Run<'_> {
         }
         for (kind, items) in parts.into_iter().filter(|_| !self.dry_run) {
             for item in items.iter().filter(|item| ids.contains(&text(item, "node_uuid"))) {
+                let item = &new_ids.apply(item);
                 let outcome =
                     networks::attach_vif(&self.session.client, item, kind == "port group").await;
                 incomplete.extend(outcome.is_err().then(|| text(item, "node_uuid")));
@@ -290,6 +291,8 @@ impl Run<'_> {
                     .map_err(|failure| failure.message().to_owned())
             };
             if self.take_over {
+                let [(_, groups), (_, ports), _] = parts;
+                let outcome = self.check_ports_unchanged(item, groups, ports).await.and(outcome);
                 return Box::pin(self.finish_takeover(item, outcome)).await;
             }
             self.report("node", item, outcome.map(|has_moved| has_moved || is_new))
@@ -303,13 +306,8 @@ impl Run<'_> {
             .collect()
     }
 
-    async fn has_other_allocation(&self, node: &str, item: &Value) -> bool {
-        if !self.observe_only {
-            return false;
-        }
-        let own = Box::pin(records::get(&self.session.client, node)).await;
-        let own = own.ok().and_then(|it| it.status).unwrap_or_default().allocation_id;
-        !own.is_empty() && item["uuid"] != own
+    const fn is_pilot(&self) -> bool {
+        self.observe_only || self.take_over
     }
 
     fn name(item: &Value) -> String {
@@ -372,7 +370,20 @@ impl Run<'_> {
     }
 
     async fn template(&self, kind: &str, item: &Value) -> Outcome {
+        let by_name = v1::GetTemplateRequest {
+            template: text(item, "name"),
+            kind: kind.to_owned(),
+            stale_ok: false,
+        };
+        let own = if self.is_pilot() {
+            self.session.client.get_template(by_name).await.ok()
+        } else {
+            None
+        };
         if has_mask(&item["steps"]) {
+            if own.is_some() {
+                return Ok(false);
+            }
             return Err("Ironic masks secrets in its steps; create it by hand".to_owned());
         }
         let mut steps: Vec<_> = item["steps"].as_array().into_iter().flatten().collect();
@@ -390,8 +401,12 @@ impl Run<'_> {
                 .collect::<Result<_, _>>()?,
             ..message(item, &["name", "description", "traits", "owner", "extra", "public"])?
         };
-        bessemer_wire::template::spec_from_proto(Some(&spec))
-            .map_err(|invalid| invalid.to_string())?;
+        let steps_of = |spec| bessemer_wire::template::spec_from_proto(spec).map(|it| it.steps);
+        let steps = steps_of(Some(&spec)).map_err(|invalid| invalid.to_string())?;
+        if own.as_ref().is_some_and(|own| steps_of(own.spec.as_ref()) != Ok(steps)) {
+            self.lost(&kind.replace('_', " "), item, "its steps, which differ from those here")
+                .map_err(|it| it.message().to_owned())?;
+        }
         let (client, id) = (&self.session.client, text(item, "uuid"));
         let request =
             v1::CreateTemplateRequest { id: id.clone(), spec: Some(spec), ..Default::default() };
@@ -634,7 +649,12 @@ impl Run<'_> {
         let version = node.version;
         let is_unfinished = state(&node) == "enroll"
             || (target == "active" && ["manageable", "adopt failed"].contains(&state(&node)));
-        if is_observed(&node) && !is_unfinished && state(&node) != target {
+        // Maintenance would block the verbs below.
+        let can_continue = is_unfinished && !node.status.as_ref().is_some_and(|it| it.maintenance);
+        if is_observed(&node) && !can_continue && state(&node) != target {
+            if self.take_over {
+                return Err(Failure::failed("it was changed here meanwhile"));
+            }
             self.lost(
                 "node",
                 item,

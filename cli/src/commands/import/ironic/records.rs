@@ -9,6 +9,7 @@ use bessemer_proto::{message, v1};
 use prost_types::FieldMask;
 use serde_json::{Map, Value};
 
+use super::text;
 use crate::arguments::to_struct;
 use crate::commands::import::takeover::SAVED_FLAGS;
 use crate::files::inventory::node::{OPTIONAL, SAME};
@@ -31,21 +32,37 @@ pub(super) async fn check_conflicts(
     if selected.iter().any(|it| it["uuid"] == spec.parent_node) {
         spec.parent_node.clear();
     }
+    let controlled = Map::from_iter([(observe_only::KEY.to_owned(), false.into())]);
+    spec.driver_info.get_or_insert_default().fields.extend(to_struct(&controlled).fields);
     let request = if exists {
+        let paths = ["name", "spec.parent_node", "spec.driver_info"].map(str::to_owned).into();
         Request::UpdateNode(message!(v1::UpdateNodeRequest {
             node: wanted.id,
             name: wanted.name,
             spec: wanted.spec,
-            update_mask: Some(FieldMask { paths: vec!["name".into(), "spec.parent_node".into()] }),
+            update_mask: Some(FieldMask { paths }),
         }))
     } else {
         Request::CreateNode(wanted)
     };
     let changes = vec![Change { request: Some(request) }];
     let previewed = client.preview_changes(v1::PreviewChangesRequest { changes }).await;
-    let mut refusals =
-        previewed.map_err(|it| it.to_string())?.outcomes.into_iter().map(|it| it.refusal);
-    refusals.find(|it| !it.is_empty()).map_or(Ok(()), Err)
+    let outcomes = previewed.map_err(|it| it.to_string())?.outcomes.into_iter();
+    let mut conflicts = outcomes.flat_map(|it| it.warnings.into_iter().chain([it.refusal]));
+    conflicts.find(|it| !it.is_empty()).map_or(Ok(()), |conflict| {
+        Err(format!("{conflict}; if another record here is out of date, correct or delete it"))
+    })
+}
+
+/// Without a conductor, the node's verification would wait while neither system controls it.
+pub(super) async fn check_conductor(client: &Client, spec: &v1::NodeSpec) -> Result<(), String> {
+    let listed = client.list_conductors(v1::ListConductorsRequest::default()).await;
+    let group = &spec.conductor_group;
+    let serves = |it: &v1::Conductor| it.online && it.conductor_group.eq_ignore_ascii_case(group);
+    if !listed.map_err(|it| it.to_string())?.conductors.iter().any(serves) {
+        return Err("no conductor of its group is online; see `bessemer conductor list`".into());
+    }
+    Ok(())
 }
 
 /// Tries the login with which the node will be controlled, as far as that needs no node.
@@ -100,7 +117,14 @@ pub(super) async fn reset(
     }
     // A change of project clears `instance_info`, so it comes first.
     let version = update(client, id, node.version, &["owner", "lessee"], spec.clone()).await?;
-    let others = ["driver", "interfaces", "chassis_id", "parent_node"];
+    let others = [
+        "driver",
+        "interfaces",
+        "chassis_id",
+        "parent_node",
+        "boot_device",
+        "boot_device_persistent",
+    ];
     update(client, id, version, &[&SAME[..], &OPTIONAL, &others].concat(), spec).await?;
     let update_mask = Some(FieldMask { paths: vec!["name".to_owned()] });
     let request =
@@ -119,11 +143,17 @@ pub(super) async fn delete_other_ports(
         |own: &str| ports_and_groups.iter().any(|it| it["uuid"] == own && it["node_uuid"] == id);
     let request = message!(v1::ListPortsRequest { node: id.to_owned() });
     for port in client.list_ports(request).await?.ports {
-        let group = port.spec.unwrap_or_default().portgroup_id;
+        let own = port.spec.unwrap_or_default();
+        let group = own.portgroup_id;
         let port = port.metadata.unwrap_or_default().id;
-        if !stays(&port) {
+        let current = ports_and_groups.iter().find(|it| it["uuid"] == port).unwrap_or(&Value::Null);
+        let gives_address = current["address"] != own.address
+            && ports_and_groups.iter().any(|it| it["address"] == own.address);
+        // The ports of a group share a physical network, so they cannot change it one by one.
+        let changes_network = text(current, "physical_network") != own.physical_network;
+        if !stays(&port) || gives_address {
             client.delete_port(message!(v1::DeletePortRequest { port })).await?;
-        } else if !group.is_empty() && !stays(&group) {
+        } else if !group.is_empty() && (!stays(&group) || changes_network) {
             let update_mask = Some(FieldMask { paths: vec!["spec.portgroup_id".to_owned()] });
             let spec = Some(v1::PortSpec::default());
             client.update_port(message!(v1::UpdatePortRequest { port, spec, update_mask })).await?;
