@@ -15,6 +15,11 @@ record() {
     printf '%-8s %s: %s\n' "$@" | tee -a "$BESSEMER_RESULTS" | sed 's/^/== /'
 }
 
+# is_late: whether $BESSEMER_START_BY, in seconds since the epoch, has passed.
+is_late() {
+    [[ ${BESSEMER_START_BY:-} ]] && ((EPOCHSECONDS >= BESSEMER_START_BY))
+}
+
 # run_suite NAME ATTEMPTS COMMAND...: runs the command and records its result. It is repeated only
 # after a timeout, which is exit code 124. The command reports skipped parts in $BESSEMER_SKIPS.
 run_suite() {
@@ -24,12 +29,17 @@ run_suite() {
     local attempt skips status
     local result=ok
     local detail=
+    if is_late; then
+        record SKIPPED "$name" "too little time is left"
+        return
+    fi
     skips=$(mktemp)
     for ((attempt = 1; ; attempt++)); do
         status=0
         : >"$skips"
         BESSEMER_SKIPS=$skips "${@:3}" || status=$?
         ((status == 124 && attempt < attempts)) || break
+        ! is_late || break
         echo "== $name timed out, and is repeated"
         result=RETRIED
         detail+="; attempt $attempt timed out"
