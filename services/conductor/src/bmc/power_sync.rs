@@ -106,7 +106,8 @@ impl Watch {
     fn may_force(&self, node: &Node) -> bool {
         let was_controlled = self.was_controlled().get(&node.id).copied();
         self.force
-            && was_controlled.unwrap_or(!node.spec.driver_info.contains_key(observe_only::KEY))
+            && was_controlled
+                .unwrap_or_else(|| !node.spec.driver_info.contains_key(observe_only::KEY))
     }
 
     /// The nodes of the next round. Waits for the lease, without which this conductor has no nodes.
