@@ -200,20 +200,18 @@ impl Machine {
 
     /// The fates of the disks in a task that does this to all that it may touch.
     pub(crate) fn plan(&self, others: Fate) -> Result<Planned, TaskError> {
-        let Planned { survey, plan } = self.plan_unchecked(self.survey(), &Work::new(None, others));
-        Ok(Planned { survey, plan: plan.approved()? })
+        self.plan_unchecked(self.survey(), &Work::new(None, others)).approved()
     }
 
-    /// [`Self::plan`] for the report of a task that has ended, which nothing may refuse.
-    pub(crate) fn plan_for_report(&self) -> Planned {
+    /// The fates of the disks in an erasure, even if the plan refuses it.
+    pub(crate) fn plan_erasure(&self) -> Planned {
         self.plan_unchecked(self.survey(), &Work::new(None, Fate::Erased))
     }
 
-    /// Refuses to erase unless the disks are those of the order's preview, if it has one.
-    pub(crate) fn check_previewed(&self) -> Result<(), TaskError> {
+    /// Fails unless the disks are those of the order's preview, if it has one.
+    pub(crate) fn check_previewed(&self, planned: &Planned) -> Result<(), TaskError> {
         let Some(previewed) = previewed_from_proto(&self.disk_policy) else { return Ok(()) };
-        let Planned { survey, plan } = self.plan_for_report();
-        Ok(previewed.check(&survey, &plan)?)
+        Ok(previewed.check(&planned.survey, &planned.plan)?)
     }
 
     /// Whether the task's policy excludes a drive that has no block device.
@@ -248,9 +246,9 @@ impl Machine {
     /// The root disk, unless the task's policy or the order's preview forbids writing it.
     pub(crate) fn choose_root(&self, request: RootRequest) -> Result<FoundDisk, TaskError> {
         let work = Work::new(Some(request), Fate::Kept);
-        let Planned { survey, plan } = self.plan_unchecked(self.survey(), &work);
-        let plan = plan.approved()?;
-        previewed_from_proto(&self.disk_policy).map_or(Ok(()), |it| it.check(&survey, &plan))?;
+        let planned = self.plan_unchecked(self.survey(), &work).approved()?;
+        self.check_previewed(&planned)?;
+        let Planned { survey, plan } = planned;
         let index = plan.root.expect("an approved plan has the root disk that it was asked for");
         let root = survey::found(&survey.disks[index]);
         if self.boot_mode() == BootMode::Bios.as_str()

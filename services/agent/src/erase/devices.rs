@@ -24,11 +24,11 @@ pub(crate) fn erase_devices(
         Some(&task.minimum_level).filter(|it| !it.is_empty()).map(|it| it.parse()).transpose();
     let minimum = minimum
         .map_err(|_| TaskError::invalid("minimum_level", &task.minimum_level, "is not known"))?;
-    machine.check_previewed()?;
+    machine.check_previewed(&machine.plan_erasure())?;
     raid::assemble::stop_foreign_arrays(machine)?;
     let namespaces = Attached::all(machine);
     let arrays = Stopped::all(machine)?;
-    let targets = media::targets(machine)?;
+    let targets = media::targets(&machine.plan_erasure().approved()?);
     meter.set_total(targets.iter().map(|it| it.disk.size_bytes).sum());
     let left = Checkpoint::of_task(machine.state_dir(), task_id);
     let results = erase_all(&targets, minimum, &left, meter, stop);
@@ -36,7 +36,7 @@ pub(crate) fn erase_devices(
         return Err(TaskError::Cancelled);
     }
     left.discard();
-    let mut all = media::account(machine, results, Some(task));
+    let mut all = media::account(machine, &machine.plan_erasure(), results, Some(task));
     all.extend(namespaces.unreachable.iter().cloned());
     let restored = arrays.restore();
     match describe_failures(&all) {

@@ -10,7 +10,6 @@ use crate::inventory;
 use crate::machine::{FoundDisk, Machine};
 use crate::raid::assemble::is_held;
 use crate::survey::{self, Planned};
-use crate::task::TaskError;
 
 const APPEARED: &str = "it appeared during the erasure";
 
@@ -26,8 +25,7 @@ pub(super) fn describe(found: &FoundDisk) -> Medium {
 }
 
 /// The disks and arrays to erase, and the partitions beside the members of those arrays.
-pub(super) fn targets(machine: &Machine) -> Result<Vec<FoundDisk>, TaskError> {
-    let planned = machine.plan(Fate::Erased)?;
+pub(super) fn targets(planned: &Planned) -> Vec<FoundDisk> {
     let mut targets = planned.disks(Fate::Erased);
     for member in planned.members(Fate::Erased).iter().filter(|it| !is_held(&it.path)) {
         let partitions = inventory::partitions(&member.path).into_values();
@@ -35,7 +33,7 @@ pub(super) fn targets(machine: &Machine) -> Result<Vec<FoundDisk>, TaskError> {
         let free = partitions.filter(|it| !is_held(it)).map(|it| inventory::disk_at(&it));
         targets.extend(free.filter(|it| it.disk.size_bytes > EXTENDED_BYTES_MAX));
     }
-    Ok(targets)
+    targets
 }
 
 /// The entry of a disk on which arrays still run, from the results of those and of its partitions.
@@ -68,11 +66,12 @@ fn of_member(medium: Medium, parts: &[Medium], is_full: bool) -> Medium {
 /// Media that cannot be written fail only the `full` erasure.
 pub(super) fn account(
     machine: &Machine,
+    afterwards: &Planned,
     mut results: Vec<Medium>,
     full: Option<&EraseDevicesTask>,
 ) -> Vec<Medium> {
     let outcome = |is_required| if is_required { Outcome::Failed } else { Outcome::Skipped };
-    let Planned { survey, plan } = machine.plan_for_report();
+    let Planned { survey, plan } = afterwards;
     for (index, surveyed) in survey.disks.iter().enumerate() {
         let found = survey::found(surveyed);
         let own = &plan.fates[index];

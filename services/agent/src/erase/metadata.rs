@@ -54,12 +54,14 @@ pub(crate) fn erase_devices_metadata(
     let mut results = Vec::<Medium>::new();
     let mut first_error = None;
     let mut total_bytes = 0;
-    loop {
-        machine.check_previewed()?;
-        let mut targets = media::targets(machine)?;
+    let afterwards = loop {
+        let planned = machine.plan_erasure();
+        machine.check_previewed(&planned)?;
+        let planned = planned.approved()?;
+        let mut targets = media::targets(&planned);
         targets.retain(|found| results.iter().all(|it| it.device != found.disk.name));
         if targets.is_empty() {
-            break;
+            break planned;
         }
         targets.iter().for_each(super::drive::recover);
         let open = |found: &FoundDisk| OpenDisk::open(&found.path).map(|disk| (plan(&disk), disk));
@@ -87,10 +89,10 @@ pub(crate) fn erase_devices_metadata(
             }
             results.push(medium);
         }
-    }
+    };
     let erased = results.iter().filter(|it| it.outcome == Outcome::Erased);
     let devices = erased.map(|it| it.device.clone()).collect();
-    let mut all = media::account(machine, results, None);
+    let mut all = media::account(machine, &afterwards, results, None);
     all.extend(namespaces::detached(machine));
     match describe_failures(&all).filter(|_| !task.reports_failures) {
         Some(message) => Err(first_error.unwrap_or(TaskError::EraseIncomplete { message })),

@@ -10,6 +10,7 @@ use bessemer_wire::inventory::disk_to_proto;
 
 use crate::inventory;
 use crate::machine::FoundDisk;
+use crate::task::TaskError;
 
 /// The `given` disks or, without any, all media that the kernel has.
 pub(crate) fn list(given: &[PathBuf]) -> Vec<SurveyedDisk> {
@@ -43,6 +44,11 @@ pub(crate) struct Planned {
 }
 
 impl Planned {
+    /// Fails if the plan refuses the work.
+    pub(crate) fn approved(self) -> Result<Self, TaskError> {
+        Ok(Self { survey: self.survey, plan: self.plan.approved()? })
+    }
+
     /// The disks with this fate, with an array in place of its members.
     pub(crate) fn disks(&self, fate: Fate) -> Vec<FoundDisk> {
         let disks = self.all(fate).filter(|it| !self.survey.is_member(&it.disk));
