@@ -70,7 +70,7 @@ fn examine(disk: &OpenDisk, contents: &mut Contents) -> Result<(), DiskError> {
     // A write to a partition or an array does not update the cache of the whole disk.
     disk.drop_cache().ok();
     let whole = Extent { offset_bytes: 0, size_bytes: disk.size_bytes() };
-    let start = start_of(disk, whole, BLANK_BYTES)?;
+    let start = start_of(disk, whole, START_BYTES)?;
     let table = partition::read(disk)?;
     let mut partitions = table.as_ref().map(Table::partitions).unwrap_or_default();
     match &table {
@@ -103,10 +103,11 @@ fn examine(disk: &OpenDisk, contents: &mut Contents) -> Result<(), DiskError> {
             contents.arrays.push(array);
         }
     }
-    filesystem::shared::find(disk)?
+    filesystem::shared::find(disk, table.as_ref())?
         .unwrap_or_default()
         .clone_into(&mut contents.cluster_file_system);
-    contents.is_blank = *contents == Contents::default() && *start == vec![0; start.len()];
+    contents.is_blank = *contents == Contents::default()
+        && disk.first_set_byte(0..whole.size_bytes.min(BLANK_BYTES))?.is_none();
     Ok(())
 }
 
@@ -165,6 +166,7 @@ mod tests {
         for (script, expected) in [
             ("true", "nothing"),
             ("echo secret | dd of=$0 seek=99 conv=notrunc", "unrecognized data"),
+            ("echo secret | dd of=$0 seek=2047 conv=notrunc", "unrecognized data"),
             ("mkswap $0", "swap"),
             ("mkfs.fat $0", "FAT"),
             (in_partition, "gpt, ext4"),

@@ -28,12 +28,18 @@ pub(crate) fn take(given: &[PathBuf]) -> Survey {
     survey.disks = list(given);
     // One slow disk must not delay the reads of the others.
     std::thread::scope(|scope| {
-        for surveyed in survey.disks.iter_mut().filter(|it| it.disk.size_bytes > 0) {
-            scope
-                .spawn(|| surveyed.contents = Some(contents::read(Path::new(&surveyed.disk.name))));
+        let mut disks = survey.disks.iter_mut().filter(|it| it.disk.size_bytes > 0);
+        let Some(first) = disks.next() else { return };
+        for other in disks {
+            scope.spawn(|| examine(other));
         }
+        examine(first);
     });
     survey
+}
+
+fn examine(surveyed: &mut SurveyedDisk) {
+    surveyed.contents = Some(contents::read(Path::new(&surveyed.disk.name)));
 }
 
 /// A survey, and the fate of each of its disks.
