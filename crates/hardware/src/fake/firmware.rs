@@ -10,12 +10,13 @@ const FILE: &str = "firmware";
 
 pub(super) const BOOT_MODE_FILE: &str = "boot_mode";
 
-/// The factory defaults.
-fn usual() -> Value {
+const SECURE_BOOT_DEFAULT: bool = false;
+
+fn factory_settings() -> Value {
     json!({
         "bios": {"BootMode": "UEFI", "LogicalProc": "Enabled", "ProcTurboMode": "Enabled"},
         "next": {},
-        "secure_boot": false,
+        "secure_boot": SECURE_BOOT_DEFAULT,
         "components": {"BIOS": "1.0", "BMC": "1.0"},
     })
 }
@@ -28,11 +29,11 @@ impl Machine {
             Ok("Uefi") => Some(BootMode::Uefi),
             _ => None,
         };
-        Ok(SystemInfo {
-            boot_mode,
-            secure_boot: self.read_firmware()?.secure_boot,
-            ..SystemInfo::default()
-        })
+        // The identity check before each request comes here, and most machines have no such file.
+        let is_changed = self.directory.join(FILE).exists();
+        let secure_boot =
+            if is_changed { self.read_firmware()?.secure_boot } else { Some(SECURE_BOOT_DEFAULT) };
+        Ok(SystemInfo { boot_mode, secure_boot, ..SystemInfo::default() })
     }
 
     pub(super) fn read_firmware(&self) -> Result<Firmware, HardwareError> {
@@ -51,7 +52,7 @@ impl Machine {
         let mut stored = self.stored_firmware()?;
         match change {
             FirmwareChange::Bios(settings) => stored["next"] = settings.clone().into(),
-            FirmwareChange::ResetBios => stored["next"] = usual()["bios"].clone(),
+            FirmwareChange::ResetBios => stored["next"] = factory_settings()["bios"].clone(),
             FirmwareChange::SecureBoot(enabled) => stored["secure_boot"] = enabled.into(),
             FirmwareChange::Update { component, url } => {
                 let version = url.rsplit('/').next().unwrap_or_default();
@@ -78,12 +79,12 @@ impl Machine {
     fn stored_firmware(&self) -> Result<Value, HardwareError> {
         self.assemble()?;
         if !self.directory.join(FILE).exists() {
-            return Ok(usual());
+            return Ok(factory_settings());
         }
         // The file may have been edited by hand.
         Ok(serde_json::from_str(&self.read(FILE)?)
             .ok()
             .filter(Value::is_object)
-            .unwrap_or_else(usual))
+            .unwrap_or_else(factory_settings))
     }
 }

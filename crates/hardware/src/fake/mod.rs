@@ -268,9 +268,9 @@ impl Machine {
     }
 
     fn assemble(&self) -> Result<(), HardwareError> {
-        fs::create_dir_all(&self.directory).map_err(io("make", &self.directory))?;
         let disk = self.disk();
         if !disk.exists() {
+            fs::create_dir_all(&self.directory).map_err(io("make", &self.directory))?;
             let file = fs::File::create(&disk).map_err(io("make", &disk))?;
             file.set_len(self.disk_bytes).map_err(io("size", &disk))?;
         }
