@@ -46,7 +46,10 @@ impl State {
         sealed: &mut Vec<SealedEvent>,
     ) {
         let first = sealed.len();
+        let earlier_users = decide::handover::EarlierUsers::before(self, &events);
         sealed.extend(events.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
+        let cleanup = earlier_users.cleanup(self);
+        sealed.extend(cleanup.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
         let marks = decide::duplicates::changes(self, &sealed[first..]);
         sealed.extend(marks.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
         let kept = decide::allocation::expiry::cancellations(self, &sealed[first..]);

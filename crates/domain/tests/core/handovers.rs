@@ -206,3 +206,68 @@ fn project_keeps_at_most_100_failed_allocations() {
     let error = world.send(allocation_by_blue(100)).unwrap_err().to_string();
     assert!(error.contains("100 failed allocations"), "{error}");
 }
+
+/// A node that `blue` has leased, allocated and prepared for a deployment.
+fn prepared_by_blue() -> World {
+    let mut world = World::available().upgraded();
+    world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
+    lease(&mut world, "blue");
+    assert!(allocate(&mut world, 1));
+    let arguments = Some("join=secret".into());
+    world.update(FieldChange::InstanceInfoKey("kernel_append_params".into(), arguments)).unwrap();
+    world
+}
+
+fn fail_at(world: &mut World, step: Step) {
+    world.begin(step);
+    world.report(StepReport::Failed { reason: "IMAGE".into(), message: "not found".into() });
+}
+
+fn rebuild_with_new_drive(world: &mut World) {
+    let verb = ProvisionVerb::Rebuild(Some(Box::new(with_key("red", None))));
+    let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
+    let mut terms = Terms::default();
+    terms.reset.insert(Part::ConfigDrive);
+    world.expect(body.with_terms(terms, FeatureLevel::SUPPORTED));
+}
+
+#[track_caller]
+fn assert_nothing_is_left(world: &World) {
+    assert!(world.node().spec.instance_info.is_empty());
+    assert_eq!(world.node().allocation, None);
+}
+
+#[test]
+fn failed_provide_and_deploy_leaves_nothing_for_the_next_lessee() {
+    let mut world = prepared_by_blue();
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.expect(CommandBody::ProvideAndDeploy {
+        node: world.subject,
+        expected_version: None,
+        spec: Box::new(deployment()),
+    });
+    lease(&mut world, "red");
+    fail_at(&mut world, Step::PrepareImage);
+    assert_nothing_is_left(&world);
+}
+
+#[test]
+fn staging_leaves_nothing_for_the_next_lessee() {
+    let mut world = prepared_by_blue();
+    crate::standby::stage(&mut world, deployment()).unwrap();
+    lease(&mut world, "red");
+    world.settle();
+    assert_nothing_is_left(&world);
+}
+
+#[test]
+fn rebuild_that_hands_a_system_over_leaves_nothing_for_the_next_lessee() {
+    let mut world = prepared_by_blue();
+    deploy(&mut world, with_key("blue", None));
+    world.settle();
+    lease(&mut world, "red");
+    rebuild_with_new_drive(&mut world);
+    assert!(world.node().allocation.is_some(), "an abort could still return to the old system");
+    world.settle();
+    assert_nothing_is_left(&world);
+}

@@ -13,6 +13,7 @@ mod decision;
 mod dispatch;
 pub(crate) mod duplicates;
 mod guards;
+pub(crate) mod handover;
 mod hold;
 mod inspected_ports;
 mod inspection_rule;

@@ -29,7 +29,8 @@ impl State {
         }
     }
 
-    fn recorded_user(&self, node: &Node) -> Option<&str> {
+    /// The user of the node's deployment, if the node has changed hands since it was made.
+    pub(crate) fn recorded_user(&self, node: &Node) -> Option<&str> {
         let parts = self.parts(node.id);
         // Until a rebuild writes, the machine has the previous system.
         let mut held =

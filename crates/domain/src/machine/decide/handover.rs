@@ -1,0 +1,69 @@
+//! Completes a change of tenant that happened while the node had a deployment. The earlier tenant's
+//! request, allocation and VIFs stay as long as that deployment, however it ends.
+
+use std::collections::BTreeMap;
+
+use super::allocation::released;
+use super::node::MACHINE_KEYS;
+use crate::machine::{Event, State, Subject};
+use crate::model::FeatureLevel;
+use crate::model::ids::NodeId;
+use crate::model::node::{Node, NodeSpec};
+
+/// Nodes with a deployment from before their tenant, and its user: empty for the owner or an
+/// operator.
+pub(crate) struct EarlierUsers(BTreeMap<NodeId, String>);
+
+impl EarlierUsers {
+    /// Reads the nodes of `events`, which are not folded into `state` yet.
+    pub(crate) fn before(state: &State, events: &[(Subject, Event)]) -> Self {
+        let isolates = state.feature_level >= FeatureLevel::ISOLATES_TENANTS;
+        let users = events.iter().filter(|_| isolates).filter_map(|(subject, _)| {
+            let Subject::Node(id) = subject else { return None };
+            let node = state.node(*id)?;
+            let user = state.recorded_user(node).filter(|it| *it != node.spec.tenant())?;
+            Some((*id, user.to_owned()))
+        });
+        Self(users.collect())
+    }
+
+    /// The events for those nodes whose deployment has ended, or has been handed over.
+    pub(crate) fn cleanup(self, state: &State) -> Vec<(Subject, Event)> {
+        let mut events = Vec::new();
+        for (id, user) in self.0 {
+            let Some(node) = state.node(id).filter(|it| state.recorded_user(it).is_none()) else {
+                continue;
+            };
+            if is_outsider(&node.spec, &user) {
+                events.extend(without_request(node).map(|event| (Subject::Node(id), event)));
+                let allocation = node.allocation.and_then(|it| state.allocation(it));
+                if allocation.is_some_and(|it| is_outsider(&node.spec, &it.spec.owner)) {
+                    events.extend(released(node));
+                }
+            }
+            if node.deployment.is_none() {
+                let vifs = state.attachment(id).vifs.iter();
+                let detached = vifs.map(|vif| Event::VifDetached { id: vif.id.clone() });
+                events.extend(detached.map(|event| (Subject::Node(id), event)));
+            }
+        }
+        events
+    }
+}
+
+/// Whether this is a project that neither owns nor leases the node.
+pub(super) fn is_outsider(spec: &NodeSpec, project: &str) -> bool {
+    !["", &spec.owner, &spec.lessee].contains(&project)
+}
+
+/// Keeps the keys that describe the machine, or the image of its new deployment.
+fn without_request(node: &Node) -> Option<Event> {
+    let mut spec = NodeSpec::clone(&node.spec);
+    let named = spec.instance_info.get("image_source").and_then(|it| it.as_str());
+    let has_image = named.is_some() && named == node.deployment.as_ref().and_then(|it| it.source());
+    spec.instance_info.retain(|key, _| {
+        MACHINE_KEYS.contains(&key.as_str()) || (has_image && key.starts_with("image_"))
+    });
+    spec.instance_name.clear();
+    (spec != *node.spec).then(|| Event::NodeUpdated { name: node.name.clone(), spec: spec.into() })
+}
