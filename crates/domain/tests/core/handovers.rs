@@ -271,3 +271,30 @@ fn rebuild_that_hands_a_system_over_leaves_nothing_for_the_next_lessee() {
     world.settle();
     assert_nothing_is_left(&world);
 }
+
+#[test]
+fn retry_that_inherits_the_old_config_drive_stays_with_its_user() {
+    let mut world = prepared_by_blue();
+    deploy(&mut world, with_key("blue", None));
+    world.settle();
+    lease(&mut world, "red");
+    rebuild_with_new_drive(&mut world);
+    fail_at(&mut world, Step::PrepareImage);
+    world.verb(ProvisionVerb::Rebuild(Some(Box::new(with_key("blue", None))))).unwrap();
+    world.settle();
+    assert_eq!(world.state.inherited(world.node()), Some(Inherited::FromLessee));
+}
+
+#[test]
+fn image_update_without_a_config_drive_stays_with_its_user() {
+    let mut world = prepared_by_blue();
+    let mut spec = DeploymentSpec { config_drive: None, ..deployment() };
+    deploy(&mut world, spec.clone());
+    world.settle();
+    lease(&mut world, "");
+    spec.image.as_mut().unwrap().source = "http://images/newer.qcow2".to_owned();
+    world.verb(ProvisionVerb::Rebuild(Some(Box::new(spec)))).unwrap();
+    world.settle();
+    lease(&mut world, "red");
+    assert_eq!(world.state.inherited(world.node()), Some(Inherited::FromLessee));
+}

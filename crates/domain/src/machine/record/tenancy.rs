@@ -92,13 +92,7 @@ impl Tenancy {
                 }
             }
             Event::DeploymentRequested { deployment: new } => {
-                let Some(old) = node.deployment.as_ref() else { return };
-                let Some(user) = self.deployments.get(&old.id).cloned() else { return };
-                if continues(old, new) || (isolates && leaves_disks(new)) {
-                    self.deployments.insert(new.id, user);
-                } else if isolates && user != node.spec.tenant() {
-                    self.note_uncleaned(user, isolates);
-                }
+                self.note_rebuild(node, previous, new, isolates);
             }
             // A medium can boot a project's code without a deployment.
             Event::ManagementRequested {
@@ -135,6 +129,27 @@ impl Tenancy {
                 self.before_owner.retain(|user| self.deployments.values().any(|it| it == user));
             }
             _ => {}
+        }
+    }
+
+    /// Gives a rebuild to the user of the old system, or notes that it replaces that user's data.
+    fn note_rebuild(
+        &mut self,
+        node: &Node,
+        previous: Option<&Deployment>,
+        new: &Deployment,
+        isolates: bool,
+    ) {
+        // A retry inherits from the intact deployment, not from the attempt that has failed.
+        let mut held = node.deployment.as_deref().into_iter().chain(previous.filter(|_| isolates));
+        let recorded = held.find_map(|it| Some((it, self.deployments.get(&it.id)?.clone())));
+        let Some((old, user)) = recorded else { return };
+        // An update of a project's image gives nobody else access.
+        let is_update = !user.is_empty() && drive_contents(new).is_empty();
+        if continues(old, new) || (isolates && (is_update || leaves_disks(new))) {
+            self.deployments.insert(new.id, user);
+        } else if isolates && user != node.spec.tenant() {
+            self.note_uncleaned(user, isolates);
         }
     }
 
