@@ -7,6 +7,7 @@ use bessemer_domain::model::allocation::AllocationSpec;
 use bessemer_domain::model::ids::AllocationId;
 use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, FieldChange, Step, StepReport};
 use bessemer_domain::model::order::{Part, Terms};
+use bessemer_domain::queries::access::View;
 use bessemer_domain::{CommandBody, FeatureLevel};
 use uuid::Uuid;
 
@@ -297,4 +298,35 @@ fn image_update_without_a_config_drive_stays_with_its_user() {
     world.settle();
     lease(&mut world, "red");
     assert_eq!(world.state.inherited(world.node()), Some(Inherited::FromLessee));
+}
+
+#[test]
+fn first_owner_does_not_see_the_time_of_an_earlier_lessee() {
+    for lessee in ["red", ""] {
+        let mut world = deploying_for(lessee);
+        let deployed = world.state.tip().revision;
+        world.settle();
+        world.verb(ProvisionVerb::Undeploy).unwrap();
+        world.settle();
+        lease(&mut world, "");
+        world.update(FieldChange::Owner("green".to_owned())).unwrap();
+        let view = View::new(Some("green"), &world.state, world.node());
+        assert_eq!(view.is_of_earlier_owner(deployed), lessee == "red");
+    }
+}
+
+#[test]
+fn time_with_an_earlier_owners_system_stays_hidden_after_the_undeploy() {
+    let mut world = World::available().upgraded();
+    world.update(FieldChange::Owner("red".to_owned())).unwrap();
+    deploy(&mut world, deployment());
+    world.settle();
+    world.update(FieldChange::Owner("green".to_owned())).unwrap();
+    world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
+    let edited = world.state.tip().revision;
+    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.settle();
+    let view = View::new(Some("green"), &world.state, world.node());
+    assert!(view.is_partial_at(edited));
+    assert!(!view.is_partial_at(world.state.tip().revision));
 }

@@ -41,7 +41,11 @@ pub(crate) struct Tenancy {
     /// node's owner, which has no access to their data.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) before_owner: BTreeSet<String>,
-    /// From feature level 7, the last event that has taken the node from an owner.
+    /// From feature level 7, the last event at which the node had the system of such a user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) earlier_system_until: Option<Revision>,
+    /// From feature level 7, the last event that has taken the node from an owner or, before its
+    /// first owner, from a lessee.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) owner_changed_at: Option<Revision>,
     /// From feature level 7, whether the unused machine has had a medium while it was not leased.
@@ -65,6 +69,11 @@ impl Tenancy {
     ) {
         let isolates = change.level >= FeatureLevel::ISOLATES_TENANTS;
         self.may_run_medium &= node.management.has_medium() || !is_stopped(node, change);
+        let held = node.deployment.as_deref().into_iter().chain(previous);
+        let mut users = held.filter_map(|it| self.deployments.get(&it.id));
+        if users.any(|it| self.before_owner.contains(it)) {
+            self.earlier_system_until = Some(change.record.revision);
+        }
         match change.event() {
             Event::NodeAllocated { allocation } => node.allocation = Some(*allocation),
             Event::NodeReturned {} => node.allocation = None,
@@ -86,9 +95,12 @@ impl Tenancy {
                         self.note_uncleaned(node.spec.owner.clone(), isolates);
                     }
                     self.change_owner(&node.spec, spec);
-                    if !node.spec.owner.is_empty() {
-                        self.owner_changed_at = Some(change.record.revision);
-                    }
+                }
+                let had_project = !node.spec.owner.is_empty() || self.owner_changed_at.is_some();
+                let has_lost_project =
+                    node.spec.owner.is_empty() && node.spec.departed(spec).next().is_some();
+                if (has_new_owner && had_project) || (isolates && has_lost_project) {
+                    self.owner_changed_at = Some(change.record.revision);
                 }
             }
             Event::DeploymentRequested { deployment: new } => {
@@ -210,11 +222,7 @@ impl Tenancy {
             last_error: node.last_error.clone(),
             virtual_media: node.management.virtual_media.clone(),
             media_error: node.management.failure.clone(),
-            uncleaned: self.uncleaned.take(),
-            before_owner: std::mem::take(&mut self.before_owner),
-            owner_changed_at: self.owner_changed_at,
-            is_used_by_owner: self.is_used_by_owner,
-            may_run_medium: self.may_run_medium,
+            ..std::mem::take(self)
         };
     }
 }

@@ -47,11 +47,20 @@ impl<'s, 'n> View<'s, 'n> {
         inherited_by(self.project, self.state, self.node) == Some(Inherited::FromLessee)
     }
 
-    /// Whether an earlier owner had the node at this revision. A project does not see that time.
+    /// Whether an earlier project had the node at this revision. An owner does not see that time.
     #[must_use]
     pub fn is_of_earlier_owner(self, revision: Revision) -> bool {
         let last = self.state.parts(self.node.id).tenancy.owner_changed_at;
         self.project.is_some() && last.is_some_and(|it| revision <= it)
+    }
+
+    /// Whether the node's past at this revision can hold data that is hidden from the caller.
+    #[must_use]
+    pub fn is_partial_at(self, revision: Revision) -> bool {
+        let last = self.state.parts(self.node.id).tenancy.earlier_system_until;
+        self.is_partial()
+            || self.is_of_earlier_owner(revision)
+            || (self.project.is_some() && last.is_some_and(|it| revision <= it))
     }
 
     /// The node.

@@ -31,7 +31,8 @@ impl Api {
         let node = NodeReference::Id(found.node).find_for(who.project(), state)?;
         let operation = bessemer_wire::operation::to_proto(state, found);
         let mut message = self.node_message_for(who.project(), state, node);
-        if operation.has_successor && !View::new(who.project(), state, node).is_partial() {
+        let view = View::new(who.project(), state, node);
+        if operation.has_successor && !view.is_partial_at(Revision(operation.end_revision)) {
             message = self.node_at_end(state, node.id, &operation)?.unwrap_or(message);
         }
         message.status.get_or_insert_default().operation = Some(Box::new(operation));

@@ -85,7 +85,7 @@ impl ProjectEvents {
         let lease_version = self.ledger.look(|state| {
             let node = state.node(id).filter(|node| is_seen(project, node))?;
             let view = View::new(project, state, node);
-            if view.is_partial() && !LESSEE_TYPES.contains(&kind) {
+            if view.is_partial_at(revision) && !LESSEE_TYPES.contains(&kind) {
                 return None;
             }
             let is_leased = is_lessee(project, node);
