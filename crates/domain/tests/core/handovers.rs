@@ -330,3 +330,15 @@ fn time_with_an_earlier_owners_system_stays_hidden_after_the_undeploy() {
     assert!(view.is_partial_at(edited));
     assert!(!view.is_partial_at(world.state.tip().revision));
 }
+
+#[test]
+fn allocation_of_an_unowned_node_ends_when_another_project_gets_it() {
+    for (owner, is_kept) in [("blue", true), ("red", false)] {
+        let mut world = World::available().upgraded();
+        world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
+        world.expect(allocation_by_blue(1).order().clone());
+        assert!(world.node().allocation.is_some());
+        world.update(FieldChange::Owner(owner.to_owned())).unwrap();
+        assert_eq!(world.node().allocation.is_some(), is_kept, "{owner}");
+    }
+}

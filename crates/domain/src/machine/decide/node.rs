@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::decision::Decision;
+use super::handover::is_outsider;
 use super::{owners_ramdisk, rules};
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{NodeId, NodeName, PortId};
@@ -116,13 +117,17 @@ pub(super) fn update(
     }
 
     let warning = owners_ramdisk::record(state, node, &spec, terms);
+    let has_new_owner = state.feature_level >= FeatureLevel::ISOLATES_TENANTS
+        && !["", &node.spec.owner].contains(&spec.owner.as_str());
+    let holder = node.allocation.and_then(|id| state.allocation(id)).map(|it| &it.spec.owner);
+    let ends_allocation = holder.is_some_and(|it| {
+        let has_lost_node = departed.contains(it) || (has_new_owner && is_outsider(&spec, it));
+        (ends_lease && *it == node.spec.lessee) || (is_unused && has_lost_node)
+    });
     let mut events =
         vec![(Subject::Node(node.id), Event::NodeUpdated { name, spec: Arc::new(spec) })];
     events.extend(warning.map(|event| (Subject::Node(node.id), event)));
-    let holder = node.allocation.and_then(|id| state.allocation(id)).map(|it| &it.spec.owner);
-    if holder.is_some_and(|it| {
-        (ends_lease && *it == node.spec.lessee) || (is_unused && departed.contains(it))
-    }) {
+    if ends_allocation {
         events.extend(super::allocation::released(node));
     }
     Ok(events)

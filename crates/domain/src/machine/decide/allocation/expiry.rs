@@ -46,15 +46,20 @@ pub(crate) fn expire(
         if let Some(node) = state.node_to_free(*id, now) {
             events.push((Subject::Allocation(*id), Event::AllocationExpired {}));
             events.extend(released(node));
-            events.extend(without_request(node).map(|event| (Subject::Node(node.id), event)));
+            events
+                .extend(without_request(state, node).map(|event| (Subject::Node(node.id), event)));
         }
     }
     events
 }
 
 /// Removes what the holder has prepared for a deployment, which would otherwise become part of the
-/// next holder's.
-pub(super) fn without_request(node: &Node) -> Option<Event> {
+/// next holder's. If the holder has leased the node out since, the request is the lessee's.
+pub(super) fn without_request(state: &State, node: &Node) -> Option<Event> {
+    let holder = state.allocation(node.allocation?)?.spec.owner.as_str();
+    if !holder.is_empty() && !["", holder].contains(&node.spec.lessee.as_str()) {
+        return None;
+    }
     let mut spec = NodeSpec::clone(&node.spec);
     spec.instance_info.retain(|key, _| MACHINE_KEYS.contains(&key.as_str()));
     spec.instance_name.clear();
