@@ -5,7 +5,9 @@ use bessemer_domain::machine::rules::tenancy::Inherited;
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::allocation::AllocationSpec;
 use bessemer_domain::model::ids::AllocationId;
-use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, FieldChange, Step, StepReport};
+use bessemer_domain::model::node::{
+    ConfigDrive, DeployInterface, DeploymentSpec, FieldChange, Step, StepReport,
+};
 use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::queries::access::View;
 use bessemer_domain::{CommandBody, FeatureLevel};
@@ -340,5 +342,21 @@ fn allocation_of_an_unowned_node_ends_when_another_project_gets_it() {
         assert!(world.node().allocation.is_some());
         world.update(FieldChange::Owner(owner.to_owned())).unwrap();
         assert_eq!(world.node().allocation.is_some(), is_kept, "{owner}");
+    }
+}
+
+#[test]
+fn aborted_cleaning_of_a_noop_node_is_repeated() {
+    let mut world = deploying_for("red");
+    world.settle();
+    world.update(FieldChange::DeployInterface(Some(DeployInterface::Noop))).unwrap();
+    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.begin(Step::PrepareCleaning);
+    world.verb(ProvisionVerb::Abort).unwrap();
+    for is_cleaned in [true, false] {
+        world.verb(ProvisionVerb::Manage).unwrap();
+        world.verb(ProvisionVerb::Provide).unwrap();
+        assert_eq!(world.node().current_step().is_some(), is_cleaned);
+        world.settle();
     }
 }

@@ -54,6 +54,10 @@ pub(crate) struct Tenancy {
     /// From feature level 7, whether the unused machine may still run from a tenant's medium.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_run_medium: bool,
+    /// From feature level 7, whether the cleaning after a tenant's system is unfinished on a node
+    /// that is otherwise not cleaned, because its deploy interface is `noop`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_unfinished_cleaning: bool,
 }
 
 impl Tenancy {
@@ -114,6 +118,10 @@ impl Tenancy {
                 self.is_used_by_owner |= node.spec.lessee.is_empty() && !node.spec.owner.is_empty();
                 self.note_uncleaned(node.spec.lessee.clone(), isolates);
             }
+            Event::PlanStarted { plan } if isolates && plan.kind == PlanKind::Clean => {
+                self.has_unfinished_cleaning |= self.uncleaned.is_some()
+                    && node.spec.deploy_interface() == DeployInterface::Noop;
+            }
             Event::DeploymentCleared {} => {
                 let user = node.deployment.as_ref().map(|old| self.user_of(node, old, isolates));
                 let user = user
@@ -126,6 +134,7 @@ impl Tenancy {
                 to: ProvisionState::Available | ProvisionState::Active,
                 ..
             } => {
+                self.has_unfinished_cleaning = false;
                 // Staging passes through `cleaning` without erasing the disks.
                 let is_staging = *from != ProvisionState::Manageable
                     && node.plan.as_ref().is_some_and(|it| it.kind == PlanKind::Stage);

@@ -166,7 +166,7 @@ pub(crate) fn is_cleaned(state: &State, node: &Node) -> bool {
         .iter()
         .all(|interface| *interface == DeployInterface::Noop);
     node.spec.automated_clean.unwrap_or_else(|| state.automated_clean())
-        && !is_managed_externally
+        && (!is_managed_externally || state.parts(node.id).tenancy.has_unfinished_cleaning)
         && state.has_cleaning_steps(node)
 }
 
