@@ -40,7 +40,9 @@ pub(crate) fn give_to_owner(dir: &Path, owner: &Metadata) -> io::Result<()> {
 pub(crate) fn check_whole(dir: &Path) -> io::Result<()> {
     if dir.join(RESTORING).exists() {
         return Err(io::Error::other(
-            "a backup is being restored into it; if that was interrupted, empty the directory and restore again",
+            "a backup is being restored into it; if that was interrupted, move the directory's \
+             contents away and restore again. An interrupted recovery has saved the member's data \
+             there, in the newest before-recovery-*.backup",
         ));
     }
     Ok(())

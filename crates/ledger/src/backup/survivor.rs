@@ -21,6 +21,10 @@ use crate::store::Store;
 use crate::view::View;
 use crate::{Config, MemberAddress, MemberId, OpenError, recovery, standing};
 
+/// Holds the new data until it is complete. Unlike [`RESTORING`], it leaves the old data usable, so
+/// an interrupted recovery can be repeated.
+const RECOVERING: &str = ".recovering";
+
 /// The data of a stopped member. The member cannot start while this exists.
 pub struct Survivor {
     dir: PathBuf,
@@ -94,7 +98,10 @@ impl Survivor {
         let dropped = super::verify(backup)?.after.unwrap_or_default();
         let dir = self.dir.clone();
         let failed = |source| RestoreError::Io { path: dir.clone(), source };
-        let building = dir.join(RESTORING);
+        let building = dir.join(RECOVERING);
+        if building.exists() {
+            fs::remove_dir_all(&building).map_err(failed)?;
+        }
         fs::create_dir(&building).map_err(failed)?;
         let restored =
             fill(backup, dropped, &building, SoleMember { id, address: &address }, actor, changes);
@@ -103,7 +110,11 @@ impl Survivor {
         }
         self.close().await.map_err(failed)?;
         let restored = restored?;
-        remove_old_data(&dir, &building).and_then(|()| move_up(&building, &dir)).map_err(failed)?;
+        let built = dir.join(RESTORING);
+        fs::rename(&building, &built)
+            .and_then(|()| File::open(&dir)?.sync_all())
+            .map_err(failed)?;
+        remove_old_data(&dir, &built).and_then(|()| move_up(&built, &dir)).map_err(failed)?;
         Ok(restored)
     }
 
