@@ -31,8 +31,10 @@ pub(super) struct Restoration {
 }
 
 pub(super) fn has_data(directory: &Path) -> bool {
-    std::fs::read_dir(directory)
-        .is_ok_and(|files| files.flatten().any(|it| it.file_name() != "lost+found"))
+    // A mount point has the first, and a failed restore leaves the second.
+    const IGNORED: [&str; 2] = ["lost+found", ".restoring"];
+    let mut files = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    files.any(|file| IGNORED.iter().all(|it| file.file_name() != *it))
 }
 
 impl Init {
@@ -85,6 +87,9 @@ impl Init {
                     "stop the services and move it away; or continue with its data by --recover",
                 ));
             }
+            let mut recorded = Record::read(&self.dirs)?.retirements.hosts;
+            recorded.retain(|id, address| !site.hosts.contains_key(id) && *address != own.address);
+            lost.extend(recorded);
             lost.extend(&own.others);
         }
         lost.remove(&id);
@@ -95,6 +100,8 @@ impl Init {
         check_down(&reused.map(|(id, it)| (*id, it.address)).collect())?;
 
         self.check_keys(&state, &given)?;
+        // A failed attempt has left a new host with a configuration.
+        let is_new = existing.is_none() || (self.keys.is_some() && !site.hosts.contains_key(&id));
         let mut secrets = given;
         if secrets.ca_certificate.is_empty() || self.is_superseded(site, &secrets)? {
             eprintln!(
@@ -103,17 +110,19 @@ impl Init {
             let keys = secrets.secret_keys;
             secrets = Secrets::generate(self.address)?;
             secrets.secret_keys.push_str(&keys);
-        } else if existing.is_none() && !site.tokens.is_empty() {
+        } else if is_new && !site.tokens.is_empty() {
             secrets.tokens.clear();
         }
         secrets.authority()?;
-        if site.rotations.contains_key(&Credential::NatsLogin) && existing.is_none() {
+        if site.rotations.contains_key(&Credential::NatsLogin) && is_new {
             eprintln!("warning: no backup holds the NATS login; set nats.url again, with it");
         }
         secrets.check_replaces(&self.dirs)?;
         stop_services(&self.dirs)?;
         let own = Membership::alone(id, self.address).in_cluster(Some(cluster_id));
-        let record = existing.is_none().then(|| Record::new(BTreeMap::new()));
+        let mut record = existing.is_none().then(|| Record::new(BTreeMap::new()));
+        // For a retry, when this host's join.json no longer names them.
+        record.iter_mut().for_each(|it| it.retirements.hosts.clone_from(&lost));
         Ok((Setup { own, secrets, record }, Restoration { backup: path.to_owned(), lost }))
     }
 
