@@ -20,6 +20,10 @@ impl AtomicFile {
         let name = file.file_name().filter(|_| !file.is_dir()).ok_or_else(|| {
             Failure::refused(format!("{} is not the name of a file", file.display()))
         })?;
+        if is_special(file) {
+            return Err(Failure::refused(format!("{} is not a regular file", file.display()))
+                .hint("write to a file, and copy that"));
+        }
         let mut unfinished = OsString::from(name);
         unfinished.push(".tmp");
         Ok(Self { file: file.to_owned(), path: file.with_file_name(unfinished) })
@@ -54,9 +58,31 @@ impl AtomicFile {
     }
 }
 
+/// Whether this is a device, a pipe or a link such as `/dev/stdout`, which a rename would replace.
+fn is_special(file: &Path) -> bool {
+    file.metadata().is_ok_and(|it| !it.is_file())
+        || file.read_link().is_ok_and(|it| it.starts_with("/proc"))
+}
+
 impl Drop for AtomicFile {
     fn drop(&mut self) {
         // After `finish`, the path no longer exists.
         std::fs::remove_file(&self.path).ok();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn devices_and_standard_output_are_refused() {
+        for target in ["/dev/null", "/proc/self/fd/1"] {
+            let directory = tempfile::tempdir().unwrap();
+            let link = directory.path().join("output");
+            assert!(AtomicFile::beside(&link).is_ok());
+            std::os::unix::fs::symlink(target, &link).unwrap();
+            assert!(AtomicFile::beside(&link).is_err(), "{target}");
+        }
     }
 }
