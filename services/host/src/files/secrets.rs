@@ -18,7 +18,7 @@ const VERSION: u32 = 1;
 /// The files that are never valid when they are empty.
 const KEY_FILES: [&str; 4] = ["ca.pem", "ca-key.pem", "secret-keys", "url-key"];
 
-#[derive(Default, Deserialize, Serialize)]
+#[derive(Clone, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 #[expect(missing_debug_implementations, reason = "it holds keys")]
 #[non_exhaustive]
@@ -148,8 +148,21 @@ impl Secrets {
         for (name, content, kind) in self.files() {
             dirs.update(name, content, kind)?;
         }
+        let copy = self.to_copy(&dirs.read(FILE)?.unwrap_or_default());
+        dirs.update(FILE, &copy, Access::Secret).map(drop)
+    }
 
-        dirs.update(FILE, &to_json(self), Access::Secret).map(drop)
+    /// The text that replaces `old` as the join file. It keeps the sealing keys that only `old`
+    /// has: backups need them, and this may be their last copy.
+    pub(crate) fn to_copy(&self, old: &str) -> String {
+        let old = Self::parse(old, Path::new(FILE)).unwrap_or_default();
+        let mut copy = self.clone();
+        for (name, line) in key_lines(&old.secret_keys) {
+            if key_lines(&self.secret_keys).all(|(other, _)| other != name) {
+                copy.secret_keys = format!("{}\n{line}\n", copy.secret_keys.trim_end());
+            }
+        }
+        to_json(&copy)
     }
 
     pub fn authority(&self) -> Result<Authority, Error> {

@@ -63,7 +63,7 @@ pub(super) fn generate(
         Credential::SealingKey => {
             let line = bessemer_secrets::generate_key();
             let key = line.rsplit(' ').next().unwrap_or_default();
-            format!("{id} {key}\n{}", dirs.read("secret-keys")?.unwrap_or_default())
+            format!("{id} {key}\n{}", Secrets::read(&dirs.etc())?.secret_keys)
         }
         _ => given,
     })

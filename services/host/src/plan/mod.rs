@@ -79,7 +79,7 @@ pub(crate) fn files(dirs: &HostDirs, view: &View, files: &Snapshot) -> Vec<Resul
     let copy = || {
         let mut secrets = Secrets::of(files)?;
         secrets.hosts = view.own.all().into_values().collect();
-        let write = |_| Action::write(secrets::FILE, to_json(&secrets), Access::Secret);
+        let write = |old| Action::write(secrets::FILE, secrets.to_copy(old), Access::Secret);
         Ok(files.get(secrets::FILE)?.map(write))
     };
     let edit = |service: Service| {

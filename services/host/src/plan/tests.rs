@@ -191,3 +191,18 @@ fn move_replaces_whole_addresses_once() {
         assert_eq!(edit::moved(Service::Conductor, &file(old), &addresses).unwrap(), file(new));
     }
 }
+
+#[test]
+fn join_file_keeps_a_sealing_key_that_was_overwritten() {
+    let view = view(1, &[], &[]);
+    let old = Secrets::generate(view.own.address).unwrap();
+    let mut snapshot = Snapshot::default();
+    snapshot.set(secrets::FILE, &to_json(&old));
+    snapshot.set("secret-keys", "new key");
+    for _ in 0..2 {
+        let actions = files(&DIRS, &view, &snapshot);
+        apply(&mut snapshot, actions.into_iter().map(Result::unwrap));
+    }
+    let copy = Secrets::parse(snapshot.text(secrets::FILE).unwrap(), Path::new("")).unwrap();
+    assert_eq!(copy.secret_keys, format!("new key\n{}", old.secret_keys));
+}
