@@ -96,6 +96,8 @@ struct Setup {
 impl Init {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let dirs = &self.dirs;
+        // The services run as another user. Secrets are created with a stricter mode of their own.
+        rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
         let existing = self.check()?;
         let settings = self.settings()?;
         let ramdisk_dir = ramdisk::find(self.ramdisk_dir.as_deref())?;
