@@ -74,6 +74,11 @@ pub enum Error {
     AuthorityExpires(String),
     #[error("no other host hands over {0}; open port 6384, or rotate again")]
     CredentialUnavailable(String),
+    #[error(
+        "a restore or recovery has interrupted the rotation of the authority, so the old one is \
+         still trusted; run `bessemer host rotate-authority` again"
+    )]
+    RotationAbandoned,
     #[error("the backup is incomplete: {0}")]
     Backup(String),
     #[error("{command}: {reason}")]

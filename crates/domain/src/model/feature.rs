@@ -115,6 +115,9 @@ impl FeatureLevel {
     /// From this level, nothing changes the machine of a node that has `observe_only`.
     pub const OBSERVES_ONLY: Self = Self(7);
 
+    /// A restore remembers the last rotation of the site's authority.
+    pub const REMEMBERS_ROTATIONS: Self = Self(7);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

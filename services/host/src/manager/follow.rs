@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bessemer_domain::model::site::{Site, settings};
+use bessemer_domain::model::site::{Credential, Site, settings};
 use bessemer_proto::{message, v1};
 use tokio::time::sleep;
 
@@ -112,6 +112,8 @@ impl Manager {
         record.retirements = plan::retirement::of(&view, &record.retirements);
         let recorded = record.write(&self.dirs);
         self.report("files", result.and(recorded));
+        let applied = record.rotations.get(&Credential::Authority).map(|it| &it.rotation);
+        self.report("rotation", plan::rotation::check_abandoned(&view.site, applied));
         let rotations = record.rotations.values().map(|it| it.rotation.to_string()).collect();
         self.status.send_modify(|status| status.rotations = rotations);
     }

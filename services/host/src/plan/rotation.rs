@@ -1,6 +1,6 @@
 //! The changes of a host's files in each phase of a rotation.
 
-use bessemer_domain::model::site::{Credential, Phase, Rotation};
+use bessemer_domain::model::site::{Credential, Phase, Rotation, Site};
 
 use super::Action;
 use crate::Error;
@@ -30,6 +30,15 @@ pub(crate) fn plan(
         Credential::NatsLogin => vec![Action::write(NATS_LOGIN, value, Access::Services)],
         _ => return Err(Error::invalid(credential.as_str(), "is unknown; upgrade the host")),
     })
+}
+
+/// Fails if the host is in the middle of a rotation of the authority that the site has forgotten.
+pub(crate) fn check_abandoned(site: &Site, applied: Option<&Rotation>) -> Result<(), Error> {
+    let is_unfinished = applied.is_some_and(|it| it.phase != Phase::Complete);
+    if is_unfinished && !site.rotations.contains_key(&Credential::Authority) {
+        return Err(Error::RotationAbandoned);
+    }
+    Ok(())
 }
 
 pub(super) fn authority(files: &Snapshot, phase: Phase, value: &str) -> Result<Vec<Action>, Error> {

@@ -206,3 +206,16 @@ fn join_file_keeps_a_sealing_key_that_was_overwritten() {
     let copy = Secrets::parse(snapshot.text(secrets::FILE).unwrap(), Path::new("")).unwrap();
     assert_eq!(copy.secret_keys, format!("new key\n{}", old.secret_keys));
 }
+
+#[test]
+fn unfinished_rotation_that_the_site_lacks_is_reported() {
+    let in_phase = |phase| json!({ "id": "1", "phase": phase });
+    let rotating = json!({ "rotations": { "authority": in_phase("active") } });
+    for (site, phase, is_reported) in
+        [(json!({}), "active", true), (json!({}), "complete", false), (rotating, "active", false)]
+    {
+        let site = serde_json::from_value(site).unwrap();
+        let applied = serde_json::from_value(in_phase(phase)).unwrap();
+        assert_eq!(rotation::check_abandoned(&site, Some(&applied)).is_err(), is_reported);
+    }
+}

@@ -110,6 +110,10 @@ impl Init {
             let keys = secrets.secret_keys;
             secrets = Secrets::generate(self.address)?;
             secrets.secret_keys.push_str(&keys);
+            // The new authority is newer than those, so the next restore must accept it.
+            for id in rotations(site) {
+                secrets.ca_key.insert_str(0, &format!("# Rotation {id}\n"));
+            }
         } else if is_new && !site.tokens.is_empty() {
             secrets.tokens.clear();
         }
@@ -128,9 +132,7 @@ impl Init {
 
     /// An authority that was replaced may have leaked, and must not come back.
     fn is_superseded(&self, site: &Site, given: &Secrets) -> Result<bool, Failure> {
-        let rotation =
-            site.rotations.get(&Credential::Authority).filter(|it| it.phase > Phase::Staged);
-        let is_superseded = rotation.is_some_and(|it| !given.ca_key.contains(&it.id));
+        let is_superseded = rotations(site).next().is_some_and(|id| !given.ca_key.contains(id));
         if is_superseded && !self.without_keys {
             return Err(Failure::refused(
                 "the keys are from before the site's authority was rotated",
@@ -209,6 +211,12 @@ impl Restoration {
             backup::restore_with(&self.backup, &data, member, ACTOR, keep_only(own, &self.lost));
         finish(dirs, &restored.map_err(|error| refusal(&error))?, self.lost)
     }
+}
+
+/// The ids of the rotations that have replaced the site's authority, newest first.
+fn rotations(site: &Site) -> impl Iterator<Item = &String> {
+    let latest = site.rotations.get(&Credential::Authority).filter(|it| it.phase > Phase::Staged);
+    latest.map(|it| &it.id).into_iter().chain(&site.earlier_authority_rotation)
 }
 
 /// The given keys that open none of the passwords which are sealed under their name.

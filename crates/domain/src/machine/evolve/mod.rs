@@ -11,6 +11,7 @@ use crate::model::allocation::Allocation;
 use crate::model::conductor::{Conductor, Registration};
 use crate::model::ids::{AllocationId, CommandId, ConductorId, NodeId};
 use crate::model::node::Node;
+use crate::model::site::{Credential, Phase};
 use crate::model::{EventHash, FeatureLevel};
 
 /// A resource's spec after an event; `None` if the event deletes it.
@@ -143,6 +144,12 @@ impl State {
                 }
                 // The hosts may have newer credentials, and a join token may have been used since.
                 let site = Arc::make_mut(&mut self.site);
+                if self.feature_level >= FeatureLevel::REMEMBERS_ROTATIONS
+                    && let Some(rotation) = site.rotations.get(&Credential::Authority)
+                    && rotation.phase == Phase::Complete
+                {
+                    site.earlier_authority_rotation = Some(rotation.id.clone());
+                }
                 site.rotations.clear();
                 site.join_tokens.clear();
             }

@@ -42,6 +42,10 @@ pub struct Site {
     pub join_tokens: BTreeMap<String, JoinToken>,
     /// The latest rotation of each credential.
     pub rotations: BTreeMap<Credential, Rotation>,
+    /// From feature level 7, the id of the last complete rotation of the authority before a restore,
+    /// which clears `rotations`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub earlier_authority_rotation: Option<String>,
     /// The image that each name refers to.
     pub image_names: BTreeMap<String, ImageName>,
     /// Pins by image id. `false` stays until every cache has dropped its pin.
