@@ -175,12 +175,19 @@ impl Init {
             Failure::refused("--recover needs a host that has been set up")
                 .hint("--restore starts from a backup")
         })?;
-        if own.others.is_empty() {
+        let secrets = Secrets::read(&self.dirs.etc())?;
+        // The manager keeps this list current even if the operator maintains that in api.toml.
+        let mut others = secrets.hosts.iter().filter(|it| **it != own.address).peekable();
+        if own.others.is_empty() && others.peek().is_none() {
             return Err(Failure::refused("this host is the only one, and needs no recovery")
                 .hint(format!("--move {}=IP changes its address", own.id)));
         }
-        let secrets = Secrets::read(&self.dirs.etc())?;
         check_down(&own.others)?;
+        if let Some(host) = others.find(|it| recover::accepts_connections((**it, ports::MEMBER))) {
+            return Err(Failure::refused(format!("the member at {host} is still running")).hint(
+                "a site that has a quorum needs no recovery; otherwise stop that host first",
+            ));
+        }
         let mut changes = keep_only(own, &own.others);
         let mut files = Vec::new();
         if self.address != own.address {
