@@ -44,12 +44,20 @@ impl Ticket {
         Ok(Self::File(Box::new(Secrets::parse(&text, argument)?)))
     }
 
+    pub(super) fn hosts(&self) -> &[IpAddr] {
+        match self {
+            Self::Token(token) => &token.hosts,
+            Self::File(secrets) => &secrets.hosts,
+        }
+    }
+
     /// For a repeat. The authority may have been rotated since the ticket was made.
     pub(super) fn check_same_site(&self, own: &Secrets) -> Result<(), Failure> {
-        let (authority, hosts) = match self {
-            Self::Token(token) => (token.authority, &token.hosts),
-            Self::File(secrets) => (secrets.authority()?.fingerprint(), &secrets.hosts),
+        let authority = match self {
+            Self::Token(token) => token.authority,
+            Self::File(secrets) => secrets.authority()?.fingerprint(),
         };
+        let hosts = self.hosts();
         let knows_a_host = own.hosts.len() > 1 && hosts.iter().any(|it| own.hosts.contains(it));
         if knows_a_host || authority == own.authority()?.fingerprint() {
             return Ok(());

@@ -260,13 +260,17 @@ impl Init {
     async fn repeat(&self, own: &Membership) -> Result<Setup, Failure> {
         self.dirs.check_not_retired()?;
         let secrets = Secrets::read(&self.dirs.etc())?;
+        let mut hosts: Vec<_> = own.addresses().collect();
         if let Some(argument) = &self.join {
-            join::Ticket::read(argument)?.check_same_site(&secrets)?;
+            let ticket = join::Ticket::read(argument)?;
+            ticket.check_same_site(&secrets)?;
+            // The site may have been restored on other hosts, which have retired this one.
+            hosts.extend(ticket.hosts());
         }
         let mut own = own.clone();
         certificates::renew(&self.dirs, &own, Renew::Due)?;
         let running =
-            own.addresses().find(|it| accepts_connections(SocketAddr::new(*it, ports::MEMBER)));
+            hosts.into_iter().find(|it| accepts_connections(SocketAddr::new(*it, ports::MEMBER)));
         if let Some(running) = running {
             let client = self
                 .dirs
