@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::model::node::{Disk, DiskHints, Node};
+use crate::model::node::{Deployment, Disk, DiskHints, Node, PlanKind};
 
 /// Root device hints, as users write them.
 pub type Hints = BTreeMap<String, String>;
@@ -82,6 +82,15 @@ impl Node {
     #[must_use]
     pub fn disks(&self) -> &[Disk] {
         self.inventory.as_ref().map_or(&[], |inventory| inventory.seen_disks())
+    }
+
+    /// Whether a RAID step must keep the system's volume: in a service, or once the deployment is
+    /// written.
+    pub(crate) fn keeps_system_volume(&self) -> bool {
+        let is_written = |it: &Deployment| it.write.is_some() || it.install.is_some();
+        self.current_step().is_some_and(|(plan, ..)| {
+            plan.kind == PlanKind::Service || self.deployment.as_deref().is_some_and(is_written)
+        })
     }
 }
 

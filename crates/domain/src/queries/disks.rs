@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::machine::State;
 use crate::machine::rules::expectation::plans_of;
 use crate::model::disks::{Hints, selected};
-use crate::model::node::{DeployInterface, Disk, DiskHints, Node, PlanKind, Step, StepStatus};
+use crate::model::node::{DeployInterface, Disk, DiskHints, Node, Step, StepStatus};
 use crate::model::survey::identity::{id_hint, is_volume, stable_hints};
 use crate::model::survey::{DiskRules, Fate, RootRequest, Source, Survey, Work, plan};
 use crate::model::{Invalid, Problem, Reason};
@@ -80,14 +80,14 @@ pub fn work(state: &State, node: &Node) -> Work {
     Work::new(is_choosable.then(|| root_request(state, node)), others)
 }
 
-/// Hints for the disks that a service must keep, because the node's system is or may be on them.
-/// Empty for any other plan.
+/// Hints for the disks that a RAID step must keep, because the node's system is or may be on them.
+/// Empty if the plan is yet to write a system, or removes it.
 ///
 /// # Errors
 /// If neither the record nor the last survey shows such a disk.
 pub fn system_disks(state: &State, node: &Node) -> Result<Vec<Hints>, Problem> {
-    let is_service = node.current_step().is_some_and(|(plan, ..)| plan.kind == PlanKind::Service);
-    let Some(deployment) = state.with_root_disk(node).deployment.filter(|_| is_service) else {
+    let deployment = state.with_root_disk(node).deployment;
+    let Some(deployment) = deployment.filter(|_| node.keeps_system_volume()) else {
         return Ok(Vec::new());
     };
     let survey = last_survey(state, node);
@@ -104,7 +104,7 @@ pub fn system_disks(state: &State, node: &Node) -> Result<Vec<Hints>, Problem> {
         .filter(|it| it.contents.as_ref().is_some_and(|it| it.boots_by_bios || it.boots_by_uefi));
     let found: Vec<_> = bootable.map(|it| stable_hints(&it.disk, &listing)).collect();
     if found.is_empty() && deployment.spec.deploy_interface != DeployInterface::Ramdisk {
-        let message = "a service keeps the system's volume, and it is not known which one that \
+        let message = "the step keeps the system's volume, and it is not known which one that \
                        is; omit delete_existing, or replace the volumes in a rebuild";
         return Err(Problem::new(Reason::ProtectedDiskAtRisk, message));
     }

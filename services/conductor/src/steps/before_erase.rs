@@ -32,14 +32,19 @@ pub(super) async fn check(
     let needs_root = deploy_plan(&node).is_some_and(|plan| plan.steps.iter().any(uses_root));
     let disk = boot_check::prepared_disk(context, job).await?;
     let size_bytes = pending.image.as_ref().map_or(0, |image| image.raw_size_bytes);
+    let is_choosable = read(context, job, disks::work)?.root.is_some();
+    let mut steps = node.plan.iter().cloned().chain(deploy_plan(&node)).flat_map(|it| it.steps);
+    // The erasure does not change the disk's size, but a RAID step may replace the disk.
+    if !is_choosable && steps.any(|it| it.step.interface() == "raid") {
+        return Ok(readiness::image::check(&node, None, spec, size_bytes, disk)?);
+    }
     let mut candidates = inventory.clone();
     if needs_root && session.can_find_root_device {
         candidates.disks = vec![root_device(context, job, spec, size_bytes).await?];
         disk.iter().try_for_each(|disk| disk.check_partition_table(&candidates.disks))?;
     }
     readiness::image::check(&node, Some(&candidates), spec, size_bytes, disk)?;
-    // The erasure does not change the disk's size, but a RAID step may replace the disk.
-    if read(context, job, disks::work)?.root.is_some() {
+    if is_choosable {
         root_disk::check_write(context, job, session).await?;
     }
     Ok(())

@@ -128,7 +128,7 @@ async fn delete_unprotected(
     let keeps_system = !of_system.is_empty();
     let keep = &protection::for_controller(context, job, created, of_system).await?;
     if keeps_system {
-        let note = "a service keeps the volume that holds the system".to_owned();
+        let note = "the step keeps the volume that holds the system".to_owned();
         read_back::note(context, job, note).await?;
     }
     let bmc = bmc(context, job)?;

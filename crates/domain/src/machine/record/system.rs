@@ -90,6 +90,7 @@ impl System {
             }
             _ => node.deployment.iter_mut().for_each(|it| fold_status(it, change)),
         }
+        follow_root_volume(node, change);
         self.is_from_backup &= node.deployment.is_some();
         ended
     }
@@ -266,6 +267,21 @@ impl System {
 
     pub(super) fn was_stopped(&self) -> bool {
         self.previous.as_ref().is_some_and(|it| it.was_stopped)
+    }
+}
+
+/// From feature level 7, a deployment without hints of its own gets those that a RAID step has set
+/// on the node before the write.
+fn follow_root_volume(node: &mut Node, change: &NodeChange<'_>) {
+    if let Some(StepResult::Volumes(volumes)) = change.result()
+        && volumes.root_device.is_some()
+        && change.level >= FeatureLevel::SURVEYS_DISKS
+        && !node.keeps_system_volume()
+        && let Some(deployment) = node.deployment.as_mut().filter(|it| it.spec.uses_disks())
+        && (deployment.hinted_by_node || deployment.spec.root_device.is_empty())
+    {
+        deployment.spec.root_device = node.spec.root_device().unwrap_or_default();
+        deployment.hinted_by_node = !deployment.spec.root_device.is_empty();
     }
 }
 

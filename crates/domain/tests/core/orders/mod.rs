@@ -8,6 +8,7 @@ mod inheritance;
 mod operations;
 mod previewed;
 mod systems;
+mod volumes;
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
