@@ -13,7 +13,7 @@ use super::storage::{Storage, disk_of, matches_any, names_one_disk};
 const SERIAL_LENGTH_MIN: usize = 4;
 
 /// `None` unless both have one. One side may add the model, a vendor's prefix or further digits.
-fn have_same_serial(one: &str, other: &str) -> Option<bool> {
+pub(super) fn have_same_serial(one: &str, other: &str) -> Option<bool> {
     (one.len().min(other.len()) >= SERIAL_LENGTH_MIN)
         .then(|| one.ends_with(other) || other.ends_with(one) || is_extension(one, other))
 }
@@ -24,7 +24,7 @@ fn is_extension(seen: &str, listed: &str) -> bool {
 }
 
 /// Either id is enough: an NVMe namespace has another WWN than its drive.
-fn is_same(seen: &Disk, listed: &hardware::Disk) -> bool {
+pub(super) fn is_same(seen: &Disk, listed: &hardware::Disk) -> bool {
     have_same_id(seen, &disk_of(listed)) == Some(true)
         || have_same_serial(&seen.serial, &listed.serial) == Some(true)
 }

@@ -17,3 +17,4 @@ pub(crate) mod requests;
 pub(crate) mod sensors;
 pub(crate) mod stop;
 pub(crate) mod storage;
+pub(crate) mod volume_change;

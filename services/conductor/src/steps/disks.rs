@@ -9,7 +9,7 @@ use bessemer_domain::model::node::{
     DeployInterface, Disk, DiskHints, DiskPolicy, Inventory, Node, Step,
 };
 use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::survey::Survey;
+use bessemer_domain::model::survey::{Survey, identity};
 use bessemer_domain::queries::disks;
 use bessemer_domain::queries::network::awaits_lldp;
 use bessemer_proto::v1::start_task::Task;
@@ -20,7 +20,7 @@ use bessemer_wire::survey::survey_from_proto;
 
 use super::context::{Context, node_of, observe, read};
 use super::job::{Failure, Job};
-use super::{agent_task, survey};
+use super::{agent_task, boot_agent, survey};
 use crate::agent::sessions::{Session, recordable_inventory};
 
 /// The default timeout for disks to appear after the agent has started. Controllers that spin up
@@ -73,6 +73,27 @@ pub(super) async fn inventory(
         inventory.keep_neighbours(earlier);
     }
     Ok(inventory)
+}
+
+/// Waits for the known disks after a RAID step has rebooted the machine. A plan that erases needs
+/// them all.
+pub(super) async fn wait_after_reboot(context: &Context, job: &Job) -> Result<(), Failure> {
+    let node = node_of(context, job)?;
+    let mut disks = read(context, job, survey::known)?;
+    read(context, job, |state, node| {
+        disks.retain(|it| !state.missing_disks(node.id).contains(it))
+    })?;
+    if disks.is_empty() {
+        return Ok(());
+    }
+    let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;
+    if !session.surveys_disks {
+        return Ok(());
+    }
+    let wanted = Wanted { disks, ..Wanted::default() };
+    let found = find(context, &job.with_suffix("-disks"), &node, &session, &wanted).await?;
+    let missing = identity::missing(&wanted.disks, &found.survey.plain_disks());
+    if survey::erases(&node) { check_complete(0, 0, &missing) } else { Ok(()) }
 }
 
 /// An inventory with LLDP neighbours, so that a moved cable is found before anything is written.

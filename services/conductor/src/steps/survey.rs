@@ -17,6 +17,7 @@ use super::context::{Context, node_of, observe, read};
 use super::job::{Failure, Job};
 use super::{agent_task, boot_agent, protection, read_back};
 use crate::agent::sessions::Session;
+use crate::bmc::volume_change::VolumeChange;
 
 /// The physical disks that a cleaning must account for.
 pub(super) fn known(state: &State, node: &Node) -> Vec<Disk> {
@@ -32,7 +33,29 @@ pub(super) fn erases(node: &Node) -> bool {
 
 fn changes_volumes(node: &Node) -> bool {
     let mut steps = node.plan.iter().flat_map(|plan| &plan.steps);
-    steps.any(|planned| matches!(planned.step, Step::DeleteVolumes | Step::CreateVolumes))
+    steps.any(|it| it.step.interface() == "raid")
+}
+
+/// Reduces the known disks to those that a change of volumes has left as they were. The next
+/// cleaning must still find these.
+pub(super) async fn keep_unaffected(
+    context: &Context,
+    job: &Job,
+    change: &VolumeChange,
+) -> Result<(), Failure> {
+    let observation = read(context, job, |state, node| {
+        let policy = state.disk_policy(node).unwrap_or_default();
+        let mut missing = state.missing_disks(node.id).to_vec();
+        let mut kept = known(state, node);
+        kept.retain(|it| policy.skips(it) || !change.may_have_removed(it));
+        missing.retain(|it| kept.contains(it));
+        kept.retain(|it| !missing.contains(it));
+        let mut survey = Survey::default();
+        survey.disks = kept.into_iter().map(SurveyedDisk::unexamined).collect();
+        survey.is_outdated = true;
+        Observation::Surveyed { survey, missing, fates: Vec::new() }
+    })?;
+    observe(context, job, observation).await
 }
 
 /// Records the survey of the agent that a plan has booted, and holds the order to its preview.

@@ -1,18 +1,19 @@
 //! Controller RAID, which the BMC configures.
 
-use bessemer_domain::Reason;
 use bessemer_domain::model::node::{
     ApplyRaid, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
 };
 use bessemer_domain::model::progress::Checkpoint;
 use bessemer_domain::queries::disks;
+use bessemer_domain::{FeatureLevel, Reason, State};
 use bessemer_hardware::{StagedTask, Volume, WantedVolume};
 use serde_json::json;
 
 use super::context::{Context, bmc, node_of};
 use super::job::{AttemptError, Failure, Job};
-use super::{boot_agent, checkpoint, protection, read_back, restart};
+use super::{boot_agent, checkpoint, protection, read_back, restart, survey};
 use crate::bmc::identity::BmcError;
+use crate::bmc::volume_change::VolumeChange;
 
 pub(super) async fn delete(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     configure(context, job, true, &[]).await
@@ -108,14 +109,39 @@ async fn configure(
         || context.cluster.replica.look(|state| {
             state.node(job.node).is_some_and(|node| node.machine.volumes.len() != after.len())
         });
-    if has_changed && needs_restart && agent_works_later(context, job)? {
-        boot_agent::booted(context, job).await?;
+    if has_changed {
+        let deleted = if deletes { before.as_slice() } else { &[] };
+        Box::pin(follow_change(context, job, deleted, needs_restart)).await?;
     }
     Ok(StepResult::Volumes(Volumes {
         volumes: after.into_iter().map(recorded).collect(),
         has_changed,
         root_device,
     }))
+}
+
+/// Updates the known disks, and lets the agent see the new ones. `deleted` is from [`describe`].
+async fn follow_change(
+    context: &Context,
+    job: &Job,
+    deleted: &[String],
+    needs_restart: bool,
+) -> Result<(), Failure> {
+    let works_later = agent_works_later(context, job)?;
+    if works_later && needs_restart {
+        boot_agent::booted(context, job).await?;
+    }
+    if context.cluster.replica.look(State::feature_level) < FeatureLevel::SURVEYS_DISKS {
+        return Ok(());
+    }
+    let deleted = deleted.iter().filter_map(|it| serde_json::from_str::<RaidVolume>(it).ok());
+    let deleted_sizes = deleted.map(|it| it.size_bytes).collect();
+    let change = VolumeChange { deleted_sizes, after: protection::storage(context, job).await? };
+    survey::keep_unaffected(context, job, &change).await?;
+    if works_later {
+        super::disks::wait_after_reboot(context, job).await?;
+    }
+    Ok(())
 }
 
 /// Returns the result of [`in_rounds`]. `created` names the volumes that the step creates next.

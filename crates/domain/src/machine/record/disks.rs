@@ -23,6 +23,8 @@ pub(crate) struct Disks {
     pub(crate) survey: Option<Arc<Survey>>,
     /// The disks of earlier surveys that it lacks.
     pub(crate) missing: Vec<Disk>,
+    /// After a change of volumes and until the next survey, the disks that it has not affected.
+    pub(crate) unaffected: Vec<Disk>,
     /// The fates to which the running order is held.
     pub(crate) previewed: Option<Box<PreviewedDisks>>,
 }
@@ -33,6 +35,7 @@ impl Disks {
             Event::InventoryRecorded { inventory } => {
                 node.inventory = Some(inventory.clone());
                 self.await_confirmation = false;
+                self.unaffected.clear();
                 self.identify_protected(&node.spec, node, change.level);
             }
             Event::NodeUpdated { spec, .. } => self.identify_protected(spec, node, change.level),
@@ -41,6 +44,7 @@ impl Disks {
             Event::DisksSurveyed { survey, missing, .. } => {
                 self.survey = Some(Arc::clone(survey));
                 self.missing.clone_from(missing);
+                self.unaffected.clear();
                 self.identify_protected(&node.spec, node, change.level);
             }
             Event::DisksPreviewed { previewed } => self.previewed = Some(previewed.clone()),
@@ -55,8 +59,10 @@ impl Disks {
             Some(StepResult::Volumes(result)) => {
                 fold_volumes(node, result, change.level);
                 if result.has_changed {
+                    let unaffected = self.reported_as_unaffected();
+                    self.missing.retain(|disk| unaffected.is_some() || !is_volume(disk));
+                    self.unaffected = unaffected.unwrap_or_default();
                     self.survey = None;
-                    self.missing.retain(|disk| !is_volume(disk));
                     self.previewed = None;
                 }
             }
@@ -67,6 +73,11 @@ impl Disks {
         // A cleaning that leads into a deployment passes `available`.
         let continues = state == ProvisionState::Available && node.deployment.is_some();
         self.previewed.take_if(|_| !state.is_transient() && !continues);
+    }
+
+    /// The disks to which the running RAID step has reduced the survey.
+    pub(super) fn reported_as_unaffected(&self) -> Option<Vec<Disk>> {
+        self.survey.as_ref().filter(|it| it.is_outdated).map(|it| it.plain_disks())
     }
 
     fn identify_protected(&mut self, spec: &NodeSpec, node: &Node, level: FeatureLevel) {

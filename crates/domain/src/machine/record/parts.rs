@@ -70,7 +70,8 @@ impl Parts {
         self.firmware.fold(node, &self.work.step_notes, change);
         warnings::fold(&mut self.warnings, node, change);
         let is_stopped = self.stopped_deployment().is_some();
-        let ended = self.system.fold(node, self.hold.as_ref(), self.is_untouched(), change);
+        let ended =
+            self.system.fold(node, &self.disks, self.hold.as_ref(), self.is_untouched(), change);
         self.inheritance.fold(node, ended, &self.tenancy, change);
         interruption::fold(&mut self.interruption, node, is_stopped, change);
         self.disks.fold(node, change);
@@ -97,7 +98,7 @@ impl Parts {
         let Self {
             identity: Identity { of_agent, duplicate, moved_to },
             agent: Agent { revoked_tokens, is_outdated, boot },
-            disks: Disks { protected, await_confirmation, survey, missing, previewed },
+            disks: Disks { protected, await_confirmation, survey, missing, unaffected, previewed },
             system:
                 System {
                     root_disk,
@@ -147,6 +148,7 @@ impl Parts {
             url_secrets,
             survey,
             missing_disks: missing,
+            unaffected_disks: unaffected,
             previewed_disks: previewed,
             replaced,
             adopted,
@@ -178,6 +180,7 @@ impl Parts {
                 await_confirmation: stored.expects_disks,
                 survey: stored.survey,
                 missing: stored.missing_disks,
+                unaffected: stored.unaffected_disks,
                 previewed: stored.previewed_disks,
             },
             system: System {

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::NodeChange;
+use super::disks::Disks;
 use crate::machine::{Event, Hold};
 use crate::model::FeatureLevel;
 use crate::model::ids::CommandId;
@@ -11,6 +12,7 @@ use crate::model::node::{
     StepResult,
 };
 use crate::model::survey::Replaced;
+use crate::model::survey::identity::{Recognized, recognize};
 use crate::model::url_secrets::UrlSecrets;
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -51,6 +53,7 @@ impl System {
     pub(super) fn fold(
         &mut self,
         node: &mut Node,
+        disks: &Disks,
         hold: Option<&Hold>,
         is_untouched: bool,
         change: &NodeChange<'_>,
@@ -59,7 +62,9 @@ impl System {
         self.fold_adoption(node, change);
         let ended = self.fold_previous(node, hold, is_untouched, change);
         self.fold_replaced(node, replaced, change);
-        self.fold_root_disk(node, change);
+        if !self.survives_raid_step(node, disks, change) {
+            self.fold_root_disk(node, change);
+        }
         match change.event() {
             Event::DeploymentRequested { deployment } => {
                 node.deployment = Some(deployment.clone());
@@ -198,6 +203,17 @@ impl System {
             disks: previous.root_disk.iter().cloned().collect(),
             was_written: previous.deployment.as_ref().is_some_and(|it| it.write.is_some()),
         })
+    }
+
+    /// From feature level 7, whether the event completes a change of volumes that has neither
+    /// affected the root disk, nor made another for the system that is yet to be written.
+    fn survives_raid_step(&self, node: &Node, disks: &Disks, change: &NodeChange<'_>) -> bool {
+        let Some(StepResult::Volumes(volumes)) = change.result() else { return false };
+        let unaffected = disks.reported_as_unaffected().unwrap_or_default();
+        let is_unaffected = |disk| matches!(recognize(disk, &[], &unaffected), Recognized::At(_));
+        let stays =
+            volumes.root_device.is_none() && self.root_disk.as_ref().is_some_and(is_unaffected);
+        change.level >= FeatureLevel::SURVEYS_DISKS && (stays || node.keeps_system_volume())
     }
 
     fn fold_root_disk(&mut self, node: &Node, change: &NodeChange<'_>) {

@@ -50,7 +50,9 @@ impl State {
     #[must_use]
     pub fn known_disks(&self, node: &Node) -> Vec<Disk> {
         let Some(survey) = self.survey(node.id) else {
-            return [node.disks(), self.missing_disks(node.id)].concat();
+            let unaffected = &self.parts(node.id).disks.unaffected;
+            let present = if unaffected.is_empty() { node.disks() } else { unaffected };
+            return [present, self.missing_disks(node.id)].concat();
         };
         let own = survey.disks.iter().filter(|it| it.location != Location::Bmc).map(|it| &it.disk);
         own.chain(self.missing_disks(node.id)).cloned().collect()

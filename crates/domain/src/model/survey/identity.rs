@@ -73,7 +73,8 @@ fn own(id: Id, disk: &Disk, listing: &[Disk]) -> Option<String> {
 }
 
 /// Whether the WWN has the format NAA 6, which RAID controllers and SANs give to their volumes.
-pub(crate) fn is_volume(disk: &Disk) -> bool {
+#[must_use]
+pub fn is_volume(disk: &Disk) -> bool {
     disk.wwn.starts_with("0x6")
 }
 

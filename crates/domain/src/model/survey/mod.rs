@@ -29,7 +29,8 @@ pub struct Survey {
     pub source: Source,
     /// The physical media, and the software arrays that run on them.
     pub disks: Vec<SurveyedDisk>,
-    /// Whether ironic-python-agent has since failed to find a disk as it is listed here.
+    /// Whether ironic-python-agent has since failed to find a disk as it is listed here, or a RAID
+    /// step has reduced the list to the disks that it has not changed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_outdated: bool,
 }

@@ -58,3 +58,14 @@ fn step_after_the_write_keeps_the_volume_of_the_system() {
         assert_eq!(disks::system_disks(&world.state, world.node()).unwrap().len(), kept);
     }
 }
+
+#[test]
+fn unaffected_disk_stays_known_and_keeps_the_system() {
+    for (unaffected, root) in [("SYSTEM", Some(disk("SYSTEM"))), ("DATA", None)] {
+        let mut world = in_raid_step(90, image("new"));
+        survey(&mut world, &[unaffected], true);
+        complete(&mut world, None);
+        assert_eq!(world.state.known_disks(world.node()), [disk(unaffected)]);
+        assert_eq!(world.state.root_disk(world.node()), root);
+    }
+}

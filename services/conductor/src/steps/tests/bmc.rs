@@ -106,6 +106,10 @@ impl Bmc for Link {
         self.read("volumes", |state| state.volumes.clone())
     }
 
+    fn drives(&self) -> Reply<'_, Vec<(String, bessemer_hardware::Disk)>> {
+        self.read("drives", |_| Vec::new())
+    }
+
     fn match_volumes<'a>(&'a self, _: &'a [WantedVolume]) -> Reply<'a, Vec<Option<Volume>>> {
         self.read("match_volumes", |state| vec![state.volumes.first().cloned()])
     }
