@@ -3,8 +3,8 @@
 use bessemer_domain::model::disks::selected;
 use bessemer_domain::model::erasure::{Erasure, Medium, Outcome};
 use bessemer_domain::model::node::{Disk, DiskPolicy};
-use bessemer_domain::model::survey::Survey;
-use bessemer_domain::model::survey::identity::{has_similar_size, have_same_id};
+use bessemer_domain::model::survey::identity::{has_similar_size, have_same_id, is_volume};
+use bessemer_domain::model::survey::{Location, Survey};
 use bessemer_hardware::{self as hardware, Volume};
 
 use super::storage::{Storage, disk_of, matches_any, names_one_disk};
@@ -87,6 +87,11 @@ fn find<'a>(storage: &'a Storage, seen: &[Disk]) -> Hidden<'a> {
 pub(crate) fn make_optional(storage: &Storage, policy: &mut DiskPolicy, seen: &Survey) {
     let disks: Vec<_> = seen.physical().map(|it| it.disk.clone()).collect();
     let Hidden { drives, unmatched, .. } = find(storage, &disks);
+    // The drive may belong to a volume that the BMC has omitted.
+    let mut local = seen.physical().filter(|it| it.location == Location::Local).map(|it| &it.disk);
+    if local.any(|it| unmatched.contains(it) && (is_volume(it) || it.serial.is_empty())) {
+        return;
+    }
     let is_certain = |drive: &Disk| {
         !drive.serial.is_empty() && !unmatched.iter().any(|it| has_similar_size(it, drive))
     };
@@ -215,9 +220,11 @@ mod tests {
 
     #[test]
     fn entry_for_a_hidden_drive_is_optional_unless_a_disk_may_be_that_drive() {
-        for (gib, expected) in [(30, "<in> SPARE"), (48, "SPARE")] {
+        for (serial, gib, expected) in
+            [("OTHER", 30, "<in> SPARE"), ("OTHER", 48, "SPARE"), ("", 96, "SPARE")]
+        {
             let mut seen = Survey::default();
-            seen.disks.push(SurveyedDisk::unexamined(disk_of(&listed("OTHER", gib))));
+            seen.disks.push(SurveyedDisk::unexamined(disk_of(&listed(serial, gib))));
             let skip = vec![[("serial".to_owned(), "SPARE".to_owned())].into()];
             let mut policy = DiskPolicy { skip, ..DiskPolicy::default() };
             make_optional(&storage(&[("SPARE", 48)], None), &mut policy, &seen);

@@ -165,8 +165,7 @@ impl Storage {
         }
         let mut visible = survey.plain_disks();
         visible.retain(|disk| !survey.is_member(disk));
-        let by_hints = DiskPolicy { skip_volumes: Vec::new(), ..policy.clone() };
-        let by_agent = protected_in(seen, &by_hints).flat_map(|disk| counterparts(disk, &visible));
+        let by_agent = protected_in(seen, policy).flat_map(|disk| counterparts(disk, &visible));
         let mut policy = policy.clone();
         policy
             .skip
@@ -319,5 +318,18 @@ mod tests {
         assert!(storage(20).protected(&by_name("typo"), &seen(&[]), &[]).is_err());
         // The one disk that the agent sees so far could be either volume.
         assert!(storage(8).for_agent(&by_name("data"), &seen(&[("sda", 8)])).is_err());
+    }
+
+    #[test]
+    fn volume_in_a_software_array_with_a_protected_one_is_kept() {
+        let mut seen = seen(&[("sda", 8), ("sdb", 20)]);
+        let mut array = ArrayId::default();
+        array.uuid = "1".to_owned();
+        for disk in &mut seen.disks {
+            disk.contents.get_or_insert_default().arrays.push(array.clone());
+        }
+        storage(20).name_volumes(&mut seen);
+        let kept = storage(20).protected(&by_name("data"), &seen, &[]).unwrap();
+        assert_eq!(kept.volumes(), ["data", "os"]);
     }
 }

@@ -1,10 +1,11 @@
 //! Resolves the node's disk policy for a task of the agent, or for a change of controller volumes.
 
-use bessemer_domain::Reason;
-use bessemer_domain::model::disks::Hints;
+use bessemer_domain::model::disks::{Hints, selected};
 use bessemer_domain::model::node::{DiskPolicy, HardwareType, Node};
-use bessemer_domain::model::survey::{DiskRules, Source, Survey};
+use bessemer_domain::model::survey::identity::{Recognized, recognize, stable_hints};
+use bessemer_domain::model::survey::{DiskRules, Location, Source, Survey};
 use bessemer_domain::queries::disks;
+use bessemer_domain::{Reason, State};
 use bessemer_proto::v1;
 use bessemer_wire::survey::policy_to_proto;
 use serde_json::json;
@@ -36,6 +37,27 @@ fn planned_volumes(node: &Node) -> Vec<String> {
     disks.filter_map(|disk| disk["volume_name"].as_str().map(str::to_owned)).collect()
 }
 
+/// The local disks with a cluster file system, which a RAID step keeps unless they are the system's.
+fn shared_disks(state: &State, node: &Node) -> Vec<Hints> {
+    let is_allowed = node.spec.erases_shared_file_systems() == Ok(true);
+    let Some(survey) = state.survey(node.id).filter(|_| !is_allowed) else { return Vec::new() };
+    let listing = survey.plain_disks();
+    let root = state.root_disk(node).map(|it| recognize(&it, &listing, &listing));
+    let shared = survey.disks.iter().enumerate().filter(|(index, it)| {
+        it.location == Location::Local
+            && root != Some(Recognized::At(*index))
+            && it.contents.as_ref().is_some_and(|it| !it.cluster_file_system.is_empty())
+    });
+    shared.map(|(_, it)| stable_hints(&it.disk, &listing)).collect()
+}
+
+/// Whether the entry lists more ids than it matches disks. The others may be drives of a volume.
+fn has_unmatched_id(entry: &Hints, seen: &Survey) -> bool {
+    let ids = entry.iter().filter(|(key, _)| *key == "serial" || key.starts_with("wwn"));
+    let listed = ids.map(|(_, value)| value.matches("<or>").count()).max();
+    listed.is_some_and(|it| it > selected(entry, &seen.plain_disks()).len())
+}
+
 /// `created` names the volumes that the step is about to create, and `also` has more disks to keep.
 pub(super) async fn for_controller(
     context: &Context,
@@ -46,6 +68,7 @@ pub(super) async fn for_controller(
     let node = node_of(context, job)?;
     let mut policy = context.cluster.replica.look(|state| state.disk_policy(&node))?;
     policy.skip.extend(also);
+    policy.skip.extend(read(context, job, shared_disks)?);
     let storage =
         if policy.protects_disks() { storage(context, job).await? } else { Storage::default() };
     created.extend(planned_volumes(&node));
@@ -96,11 +119,17 @@ async fn resolve(
     let mut rules = read(context, job, disks::rules)??;
     let given = rules.policy.clone();
     let is_unmatched = |entry: &&Hints| names_one_disk(entry) && !matches_any(entry, seen);
-    let asks_bmc = node.spec.hardware_type().is_some_and(HardwareType::is_redfish)
+    let is_redfish = node.spec.hardware_type().is_some_and(HardwareType::is_redfish);
+    let asks_bmc = is_redfish
         && (!given.skip_volumes.is_empty() || given.skip.iter().any(|it| is_unmatched(&it)));
-    // Without the BMC's answer such an entry matches nothing, which stops the task.
-    let storage =
-        if asks_bmc { storage(context, job).await.unwrap_or_default() } else { Storage::default() };
+    let storage = if is_redfish && given.skip.iter().any(|it| has_unmatched_id(it, seen)) {
+        storage(context, job).await?
+    } else if asks_bmc {
+        // Without the BMC's answer such an entry matches nothing, which stops the task.
+        storage(context, job).await.unwrap_or_default()
+    } else {
+        Storage::default()
+    };
     rules.policy = storage.for_agent(&given, seen)?;
     hidden::make_optional(&storage, &mut rules.policy, seen);
     if !session.examines_disks {
@@ -122,7 +151,9 @@ async fn resolve(
     }
     rules.required_volumes.clone_from(&rules.policy.skip_volumes);
     if !node.uses_raid_controller() || !storage.drives.is_empty() {
-        rules.required_volumes.retain(|name| !planned_volumes(&node).contains(name));
+        // A BMC may omit a volume for a while, so one that has been created is still required.
+        let was_created = |name: &String| node.machine.volumes.iter().any(|it| it.name == *name);
+        rules.required_volumes.retain(|it| was_created(it) || !planned_volumes(&node).contains(it));
     }
     Ok((rules, storage))
 }

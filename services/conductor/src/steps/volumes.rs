@@ -171,6 +171,14 @@ async fn delete_unprotected(
     };
     let needs_restart =
         Box::pin(in_rounds(context, job, "delete", || bmc.delete_volumes(keep), left)).await?;
+    if !keep.volumes().is_empty() {
+        let note = format!(
+            "kept all volumes named `{}`: one of that name is protected, or holds the system or a \
+             cluster file system",
+            keep.volumes().join("`, `")
+        );
+        read_back::note(context, job, note).await?;
+    }
     for controller in &fixed {
         read_back::note(
             context,
