@@ -389,6 +389,17 @@ pub trait Bmc: Debug + Send + Sync {
         unsupported("configure RAID controllers")
     }
 
+    /// Fails if the volumes would not fit after [`Self::delete_volumes`] with `keep`, and without
+    /// the `kept` drives. Read-only.
+    fn check_replacement<'a>(
+        &'a self,
+        _wanted: &'a [WantedVolume],
+        _keep: &'a [String],
+        _kept: &'a [(String, Disk)],
+    ) -> Outcome<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// As [`Self::create_volumes`], without using these of [`Self::drives`].
     fn create_volumes_except<'a>(
         &'a self,

@@ -102,6 +102,29 @@ pub(crate) struct Controller {
     pub(crate) is_read_only: bool,
 }
 
+impl Controller {
+    pub(crate) fn exclude_drives(&mut self, kept: &[(String, Disk)]) {
+        self.drives
+            .retain(|drive| !kept.iter().any(|it| it.0 == self.id && it.1.id == drive.disk.id));
+    }
+
+    /// Changes this description to the best that a deletion of the other volumes can lead to.
+    pub(crate) fn assume_deletion(&mut self, keep: &[String]) {
+        if self.is_fixed || self.volumes.iter().all(|it| keep.contains(&it.name)) {
+            return;
+        }
+        self.volumes.retain(|it| keep.contains(&it.name));
+        // A full controller may take volumes again, and a volume's own spares are released.
+        self.is_read_only = false;
+        for drive in &mut self.drives {
+            drive.unusable.take_if(|it| *it == HOT_SPARE);
+        }
+    }
+}
+
+/// One of the reasons in [`Drive::unusable`].
+pub(crate) const HOT_SPARE: &str = "hot spare";
+
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Drive {
     pub(crate) disk: Disk,

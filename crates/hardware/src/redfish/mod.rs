@@ -538,6 +538,15 @@ impl Bmc for Machine {
         async move { self.raid().await?.matching(wanted).await }.boxed()
     }
 
+    fn check_replacement<'a>(
+        &'a self,
+        wanted: &'a [WantedVolume],
+        keep: &'a [String],
+        kept: &'a [(String, Disk)],
+    ) -> Outcome<'a, ()> {
+        async move { self.raid().await?.check_replacement(wanted, keep, kept).await }.boxed()
+    }
+
     fn create_volumes<'a>(
         &'a self,
         wanted: &'a [WantedVolume],

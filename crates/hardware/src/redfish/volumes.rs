@@ -85,6 +85,21 @@ impl Raid<'_> {
         Ok(plan.iter().map(|placement| placement.existing.cloned()).collect())
     }
 
+    /// See [`crate::Bmc::check_replacement`].
+    pub(super) async fn check_replacement(
+        &self,
+        wanted: &[WantedVolume],
+        keep: &[String],
+        kept: &[(String, Disk)],
+    ) -> Result<(), HardwareError> {
+        let (mut controllers, _) = self.controllers().await?;
+        for controller in &mut controllers {
+            controller.exclude_drives(kept);
+            controller.assume_deletion(keep);
+        }
+        raid::plan(&controllers, wanted).map(drop).map_err(|reason| self.refusal(&reason))
+    }
+
     pub(super) async fn create(
         &self,
         wanted: &[WantedVolume],
@@ -93,9 +108,7 @@ impl Raid<'_> {
     ) -> Result<Vec<StagedTask>, HardwareError> {
         self.wait_until_ready(entitled).await?;
         let (mut controllers, collections) = self.controllers().await?;
-        for Controller { id, drives, .. } in &mut controllers {
-            drives.retain(|drive| !kept.iter().any(|it| it.0 == *id && it.1.id == drive.disk.id));
-        }
+        controllers.iter_mut().for_each(|it| it.exclude_drives(kept));
         let mut plan = raid::plan(&controllers, wanted).map_err(|reason| self.refusal(&reason))?;
         plan.retain(|placement| placement.existing.is_none());
         // A volume without a size takes all that is left on its drives.

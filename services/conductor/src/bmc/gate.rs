@@ -493,6 +493,14 @@ impl Bmc<'_> {
         self.machine.match_volumes(wanted).await
     }
 
+    pub(crate) async fn check_replacement(
+        &self,
+        wanted: &[WantedVolume],
+        kept: &Protected,
+    ) -> Result<(), HardwareError> {
+        self.machine.check_replacement(wanted, kept.volumes(), kept.drives()).await
+    }
+
     pub(crate) async fn fixed_controllers(&self) -> Result<Vec<String>, HardwareError> {
         self.machine.fixed_controllers().await
     }

@@ -6,6 +6,7 @@ use bessemer_domain::model::survey::identity::{Recognized, recognize, stable_hin
 use bessemer_domain::model::survey::{DiskRules, Location, Source, Survey};
 use bessemer_domain::queries::disks;
 use bessemer_domain::{Reason, State};
+use bessemer_hardware::WantedVolume;
 use bessemer_proto::v1;
 use bessemer_wire::survey::policy_to_proto;
 use serde_json::json;
@@ -58,11 +59,11 @@ fn has_unmatched_id(entry: &Hints, seen: &Survey) -> bool {
     listed.is_some_and(|it| it > selected(entry, &seen.plain_disks()).len())
 }
 
-/// `created` names the volumes that the step is about to create, and `also` has more disks to keep.
+/// The step is about to create the `wanted` volumes, and `also` has more disks to keep.
 pub(super) async fn for_controller(
     context: &Context,
     job: &Job,
-    mut created: Vec<String>,
+    wanted: &[WantedVolume],
     also: Vec<Hints>,
 ) -> Result<Protected, Failure> {
     let node = node_of(context, job)?;
@@ -71,7 +72,8 @@ pub(super) async fn for_controller(
     policy.skip.extend(read(context, job, shared_disks)?);
     let storage =
         if policy.protects_disks() { storage(context, job).await? } else { Storage::default() };
-    created.extend(planned_volumes(&node));
+    let mut created = planned_volumes(&node);
+    created.extend(wanted.iter().filter_map(|it| it.name.clone()));
     let seen = read(context, job, |state, node| disks::last_survey(state, node).into_owned())?;
     let seen = if seen.source == Source::Bmc { Survey::default() } else { seen };
     Ok(storage.protected(&policy, &seen, &created)?)

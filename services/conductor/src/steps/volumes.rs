@@ -56,16 +56,14 @@ async fn configure(
     let before =
         checkpoint::remember(context, job, "before", async { Ok(describe(&read().await?)) })
             .await?;
-    let names: Vec<_> = requests.iter().filter_map(|request| request.volume_name.clone()).collect();
-    let keep =
-        Box::pin(protection::for_controller(context, job, names.clone(), Vec::new())).await?;
+    let wanted: Vec<_> = requests.iter().map(wanted).collect();
+    let keep = Box::pin(protection::for_controller(context, job, &wanted, Vec::new())).await?;
     if !keep.volumes().is_empty() {
         check_root(requests, &read().await?, keep.volumes())?;
     }
-    let mut needs_restart = deletes && Box::pin(delete_unprotected(context, job, names)).await?;
+    let mut needs_restart = deletes && Box::pin(delete_unprotected(context, job, &wanted)).await?;
     let mut root_device = None;
     if !requests.is_empty() {
-        let wanted: Vec<_> = requests.iter().map(wanted).collect();
         let left = || async {
             let found = bmc.match_volumes(&wanted).await?.into_iter().enumerate();
             Ok(found
@@ -144,20 +142,23 @@ async fn follow_change(
     Ok(())
 }
 
-/// Returns the result of [`in_rounds`]. `created` names the volumes that the step creates next.
+/// Returns the result of [`in_rounds`]. Deletes nothing unless the `wanted` volumes will fit.
 async fn delete_unprotected(
     context: &Context,
     job: &Job,
-    created: Vec<String>,
+    wanted: &[WantedVolume],
 ) -> Result<bool, Failure> {
     let of_system = super::context::read(context, job, disks::system_disks)??;
     let keeps_system = !of_system.is_empty();
-    let keep = &protection::for_controller(context, job, created, of_system).await?;
+    let keep = &protection::for_controller(context, job, wanted, of_system).await?;
     if keeps_system {
         let note = "the step keeps the volume that holds the system".to_owned();
         read_back::note(context, job, note).await?;
     }
     let bmc = bmc(context, job)?;
+    if !wanted.is_empty() {
+        job.retry(|| bmc.check_replacement(wanted, keep)).await?;
+    }
     let fixed = job.retry(|| bmc.fixed_controllers()).await?;
     let left = || async {
         let volumes = bmc.volumes().await?.into_iter();
