@@ -9,6 +9,9 @@ use crate::model::disks::{Hints, ROOT_BYTES_MIN, has_operator, root_candidates};
 use crate::model::node::Disk;
 use crate::model::{Problem, Reason};
 
+/// The hints that no other disk of the machine comes to match by itself.
+const EXACT_HINTS: [&str; 4] = ["serial", "wwn_with_extension", "wwn_vendor_extension", "by_path"];
+
 /// The inputs for the choice of the root disk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
@@ -51,7 +54,12 @@ impl Replaced {
         let local = usable(survey).filter(|it| survey.disks[*it].location == Location::Local);
         let local: Vec<_> = local.collect();
         let bootable = local.iter().copied().filter(|it| survey.disks[*it].is_bootable());
-        let bootable = preferred(survey, bootable.collect());
+        let fixed = preferred(survey, bootable.clone().collect());
+        // An adopted system may run from a card, while a data disk has an old boot loader.
+        let may_be_adopted =
+            |index: usize| !self.was_written && !is_installer(&survey.disks[index]);
+        let bootable: Vec<_> =
+            bootable.filter(|it| fixed.contains(it) || may_be_adopted(*it)).collect();
         let has_file_systems = |index: usize| {
             let contents = survey.disks[index].contents.as_ref();
             contents.is_some_and(|it| !it.signatures.is_empty() || !it.arrays.is_empty())
@@ -62,6 +70,10 @@ impl Replaced {
             _ => Vec::new(),
         }
     }
+}
+
+fn is_installer(surveyed: &SurveyedDisk) -> bool {
+    surveyed.contents.iter().flat_map(|it| &it.signatures).any(|it| it == "ISO 9660")
 }
 
 /// The `earlier` disks that the survey lacks, and its dead ones. Sticks and cards come and go.
@@ -130,9 +142,13 @@ pub(super) fn choose(
     let matching = allowed.iter().copied().filter(|index| selector.selects(&survey.disks[*index]));
     let matching: Vec<_> = matching.collect();
     let has_hints = !request.hints.is_empty();
-    // Hints that describe several disks match only the data disk once the system's has failed.
+    // Once the system's disk has failed, a data disk may get its kernel name, or be the only one
+    // left with its model, or with the short WWN that all volumes of a controller share.
+    let is_exact = selector.0.name_one_disk()
+        && !has_operator(&request.hints)
+        && EXACT_HINTS.iter().any(|it| request.hints.contains_key(*it));
     let is_remainder = request.replaced.is_some()
-        && (!selector.0.name_one_disk() || has_operator(&request.hints))
+        && !is_exact
         && missing_disks(&request.earlier, survey).iter().any(|it| selector.0.selects(it));
     if let (true, [only]) = (has_hints && !is_remainder, &matching[..]) {
         return Ok(*only);

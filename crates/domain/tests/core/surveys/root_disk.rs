@@ -201,3 +201,20 @@ fn survivor_is_not_taken_for_a_dead_or_replaced_root_disk() {
     let refusal = chosen(&disks, with(request, |it| it.earlier = earlier));
     assert_has(&refusal, &["AMBIGUOUS_ROOT_DEVICE", "holds xfs"]);
 }
+
+#[test]
+fn data_disk_that_gets_the_name_of_a_failed_system_disk_is_not_chosen() {
+    let request = with(replacing(&[], &[("name", "/dev/sda")]), |it| {
+        it.earlier = vec![disk("sda", 8, "SYS")];
+    });
+    assert_has(&chosen(&[data("sda", 16, "DATA")], request.clone()), &["AMBIGUOUS_ROOT_DEVICE"]);
+    assert_eq!(chosen(&[blank("sda", 16, "NEW")], request), "sda");
+}
+
+#[test]
+fn adopted_system_may_be_on_a_card_beside_a_bootable_disk() {
+    let mut disks = [on(Bus::Usb, system("sda", 8, "CARD")), system("sdb", 16, "DISK")];
+    assert_has(&chosen(&disks, replacing(&[], &[])), &["AMBIGUOUS_ROOT_DEVICE"]);
+    disks[0].contents.as_mut().unwrap().signatures.push("ISO 9660".to_owned());
+    assert_eq!(chosen(&disks, replacing(&[], &[])), "sdb");
+}
