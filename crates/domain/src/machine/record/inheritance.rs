@@ -9,7 +9,9 @@ use super::NodeChange;
 use super::tenancy::Tenancy;
 use crate::machine::Event;
 use crate::model::FeatureLevel;
-use crate::model::node::{Deployment, Node, PlanKind, ProvisionState, Trigger};
+use crate::model::node::{
+    DeployInterface, Deployment, Node, PlanKind, ProvisionState, Step, Trigger,
+};
 use crate::model::order::Part;
 
 /// The parts that can hold a tenant's keys and data.
@@ -90,7 +92,15 @@ impl Inheritance {
             }
             // The attempt's disk has lost its data, and another one may still hold some.
             _ if deploys && change.may_start_writing(node) && own.spec.uses_disks() => {
-                self.replace(self.reset.clone().into_iter().chain([Part::RootDisk]), own);
+                let mut parts = self.reset.clone();
+                parts.insert(Part::RootDisk);
+                // A plug-in before the write need not touch that disk.
+                if matches!(change.step(node), Some(Step::Plugin(_)))
+                    && own.spec.deploy_interface != DeployInterface::CustomAgent
+                {
+                    parts.remove(&Part::RootDisk);
+                }
+                self.replace(parts, own);
             }
             _ => {}
         }

@@ -21,11 +21,11 @@ fn failed_step(node: &Node) -> Option<&Step> {
 /// Keeps a failed request's wish to preserve the ephemeral partition, which the last intact
 /// deployment need not have had.
 fn preserve_as_attempted(basis: &Deployment, spec: &mut DeploymentSpec) {
-    // With other sizes, there is no partition to preserve.
-    if let Some(layout) =
-        spec.partitions.as_mut().filter(|it| basis.spec.partitions.as_ref() == Some(it))
-    {
-        layout.ephemeral.iter_mut().for_each(|it| it.preserve = true);
+    let old = basis.spec.partitions.as_ref().and_then(|it| it.ephemeral.as_ref());
+    let new = spec.partitions.as_mut().and_then(|it| it.ephemeral.as_mut());
+    // With another size or format, there is no partition to preserve.
+    if let Some((old, new)) = old.zip(new) {
+        new.preserve |= (old.size_gib, old.format) == (new.size_gib, new.format);
     }
 }
 

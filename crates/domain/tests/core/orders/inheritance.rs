@@ -114,3 +114,30 @@ fn power_request_in_a_backup_does_not_end_the_way_back() {
     restore_and_release(&mut world);
     assert!(world.state.can_revert(world.node()));
 }
+
+#[test]
+fn retry_with_another_root_size_keeps_preserve_ephemeral() {
+    let larger = |preserve| {
+        let mut spec = with_ephemeral(preserve, image("new"));
+        spec.partitions.as_mut().unwrap().root_gib = Some(3);
+        spec
+    };
+    let mut world = active(with_ephemeral(false, image("old")));
+    rebuild(&mut world, with_ephemeral(true, image("typo")));
+    fail_at(&mut world, Step::PrepareImage);
+    rebuild(&mut world, larger(false));
+    assert_eq!(*spec(&world), larger(true));
+}
+
+#[test]
+fn hints_of_an_attempt_that_ran_only_a_plugin_are_not_inherited() {
+    let mut world = active(hinted("SYSTEM", image("old")));
+    let attempt = DeploymentSpec {
+        deploy_steps: vec![crate::world::requested("prepare", 90)],
+        ..image("new")
+    };
+    rebuild(&mut world, hinted("DATA", attempt));
+    fail_at(&mut world, crate::world::plugin_step("prepare", 90));
+    rebuild(&mut world, image("new"));
+    assert_eq!(spec(&world).root_device["serial"], "SYSTEM");
+}
