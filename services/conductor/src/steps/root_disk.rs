@@ -1,13 +1,13 @@
 //! Chooses the deployment's disk once, or confirms the one that a rebuild keeps. From then on,
 //! every task has hints that select only that disk.
 
-use bessemer_domain::Reason;
-use bessemer_domain::model::node::{Disk, Step, StepStatus};
+use bessemer_domain::model::node::{DeployInterface, Disk, Node, Step, StepStatus};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::identity::{Recognized, recognize, stable_hints};
 use bessemer_domain::model::survey::{Fate, RootRequest, Survey, Work, plan};
 use bessemer_domain::queries::disks;
 use bessemer_domain::queries::readiness::image::check_size;
+use bessemer_domain::{Reason, State};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{FindRootDeviceReport, FindRootDeviceTask};
@@ -27,6 +27,11 @@ pub(super) async fn confirm(context: &Context, job: &Job) -> Result<(), Failure>
     let writes = matches!(job.step, Step::WriteImage | Step::ExecuteBootcInstall)
         || (job.step == Step::RunPlaybook && is_hinted);
     let is_pending = node.current_step().is_some_and(|(.., it)| it.status == StepStatus::Pending);
+    let is_custom = node.deployment.as_ref().map(|it| it.spec.deploy_interface)
+        == Some(DeployInterface::CustomAgent);
+    if is_custom && is_hinted && is_pending && job.step == Step::TearDownAgent {
+        return Box::pin(record_after_plugins(context, job, &node)).await;
+    }
     if !writes || !is_pending {
         return Ok(());
     }
@@ -40,6 +45,25 @@ pub(super) async fn confirm(context: &Context, job: &Job) -> Result<(), Failure>
                 format!("no agent has checked the root disk, and nothing was written{last}");
             Err(Failure::new(Reason::TimedOut, message))
         })
+}
+
+/// Records the disk that the plug-ins of `custom-agent` were given, so that a rebuild gives them
+/// the same. They may have created it, or used none, so this comes last and may find nothing.
+async fn record_after_plugins(context: &Context, job: &Job, node: &Node) -> Result<(), Failure> {
+    if agent_task::follows_power_off(node) || read(context, job, State::root_disk)?.is_some() {
+        return Ok(());
+    }
+    let mut task = FindRootDeviceTask::default();
+    task.root_device.extend(deployment_of(context, job)?.spec.root_device);
+    task.is_own = true;
+    let search = async {
+        context.agents.connected(job.node).await.surveys_disks.then_some(())?;
+        find(context, job, task).await.ok()?.disk
+    };
+    match tokio::time::timeout(context.settings.limits.silence(), search).await {
+        Ok(Some(disk)) => observe(context, job, Observation::RootDisk(disk_from_proto(disk))).await,
+        Ok(None) | Err(_) => Ok(()),
+    }
 }
 
 async fn choose(context: &Context, job: &Job) -> Result<(), Failure> {
