@@ -1,6 +1,6 @@
 //! Detects cluster file systems. A disk with one may be cabled to other machines too.
 
-use bessemer_image::partition::Table;
+use bessemer_image::partition::{Extent, Table};
 use uuid::{Uuid, uuid};
 
 use crate::disk::{DiskError, OpenDisk};
@@ -21,14 +21,14 @@ const SIGNATURES: [(&str, &[u8], &[u64]); 3] = [
 pub(crate) fn find(
     disk: &OpenDisk,
     table: Option<&Table>,
+    partitions: &[Extent],
 ) -> Result<Option<&'static str>, DiskError> {
     let by_type = match table {
         Some(Table::Gpt(gpt)) => GPT_TYPES.iter().find(|it| gpt.has_type(it.1)).map(|it| it.0),
         Some(Table::Mbr(mbr)) => mbr.types().any(|it| it == MBR_TYPE_VMFS).then_some("VMFS"),
         None => None,
     };
-    for start in table.into_iter().flat_map(Table::partitions).map(|it| it.offset_bytes).chain([0])
-    {
+    for start in partitions.iter().map(|it| it.offset_bytes).chain([0]) {
         for (name, signature, offsets) in SIGNATURES {
             let mut found = [0; 8];
             let places = offsets.iter().map(|offset| start.saturating_add(*offset));
@@ -54,7 +54,7 @@ mod tests {
     fn vmfs_without_a_partition_table_is_found_as_blkid_finds_it() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(8 << 20).unwrap();
-        let found = || find(&OpenDisk::open(file.path()).unwrap(), None).unwrap();
+        let found = || find(&OpenDisk::open(file.path()).unwrap(), None, &[]).unwrap();
         assert_eq!(found(), None);
 
         file.as_file().write_all_at(&0xc001_d00d_u32.to_le_bytes(), 1 << 20).unwrap();

@@ -89,7 +89,7 @@ fn examine(disk: &OpenDisk, contents: &mut Contents) -> Result<(), DiskError> {
     }
     contents.boots_by_bios = has_boot_code(&start, matches!(table, Some(Table::Gpt(_))));
     add_area(disk, whole, &start, contents)?;
-    for area in partitions.into_iter().take(PARTITIONS_MAX).filter_map(|it| it.clipped_to(whole)) {
+    for area in partitions.iter().take(PARTITIONS_MAX).filter_map(|it| it.clipped_to(whole)) {
         add_area(disk, area, &start_of(disk, area, START_BYTES)?, contents)?;
     }
     for (name, distance, signature, id) in AT_END {
@@ -103,7 +103,7 @@ fn examine(disk: &OpenDisk, contents: &mut Contents) -> Result<(), DiskError> {
             contents.arrays.push(array);
         }
     }
-    filesystem::shared::find(disk, table.as_ref())?
+    filesystem::shared::find(disk, table.as_ref(), &partitions)?
         .unwrap_or_default()
         .clone_into(&mut contents.cluster_file_system);
     contents.is_blank = *contents == Contents::default()
@@ -163,6 +163,8 @@ mod tests {
     fn read_recognizes_what_real_tools_make() {
         let in_partition =
             "echo 1M,20M | sfdisk -q --label gpt $0; mke2fs -qF -E offset=1048576 $0 9M";
+        let in_logical_partition = "printf ',,5\\n8192,9M' | sfdisk -q $0; \
+                                    echo OCFSV2 | dd of=$0 seek=8208 conv=notrunc";
         for (script, expected) in [
             ("true", "nothing"),
             ("echo secret | dd of=$0 seek=99 conv=notrunc", "unrecognized data"),
@@ -175,6 +177,7 @@ mod tests {
             // parted writes boot code to every MBR.
             ("parted -s $0 mklabel msdos mkpart primary 1M 9M", "mbr"),
             ("parted -s $0 mklabel msdos mkpart primary 1M 9M set 1 boot on", "mbr, a boot loader"),
+            (in_logical_partition, "mbr, OCFS2"),
             ("echo ,,fb | sfdisk -q $0", "mbr, VMFS"),
             ("echo ,,37AFFC90-EF7D-4E96-91C3-2D7AE055B174 | sfdisk -q --label gpt $0", "gpt, GPFS"),
         ] {
