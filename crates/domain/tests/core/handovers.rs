@@ -360,3 +360,27 @@ fn aborted_cleaning_of_a_noop_node_is_repeated() {
         world.settle();
     }
 }
+
+#[test]
+fn failed_rebuild_for_another_lessee_is_hidden_when_the_node_returns() {
+    let mut world = deploying_for("blue");
+    world.settle();
+    lease(&mut world, "red");
+    rebuild_with_new_drive(&mut world);
+    fail_at(&mut world, Step::PrepareImage);
+    lease(&mut world, "blue");
+    assert_eq!(world.state.since_handover(world.node()).deployment, None);
+}
+
+#[test]
+fn renewed_lease_keeps_the_config_drive_through_a_live_system() {
+    let mut world = prepared_by_blue();
+    deploy(&mut world, with_key("blue", None));
+    world.settle();
+    lease(&mut world, "");
+    lease(&mut world, "blue");
+    world.verb(ProvisionVerb::Rebuild(Some(Box::new(crate::world::ramdisk())))).unwrap();
+    world.settle();
+    let basis = world.state.rebuild_basis(world.node(), true).unwrap();
+    assert_eq!(basis.spec.config_drive, with_key("blue", None).config_drive);
+}

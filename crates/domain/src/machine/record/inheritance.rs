@@ -57,7 +57,8 @@ impl Inheritance {
         }
         let Some(own) = &node.deployment else { return *self = Self::default() };
         if let Some(ended) = ended.filter(|it| it.id != own.id) {
-            let predates_lease = tenancy.deployments.contains_key(&ended.id);
+            let predates_lease =
+                tenancy.deployments.get(&ended.id).is_some_and(|it| *it != node.spec.lessee);
             if ended.spec.uses_disks() || self.earlier.is_none() {
                 self.earlier = Some(ended);
                 self.replace(PRIVATE_PARTS.into_iter().filter(|_| predates_lease), own);

@@ -3,6 +3,7 @@
 
 use crate::machine::State;
 use crate::machine::record::keeps_drive;
+use crate::model::FeatureLevel;
 use crate::model::json::JsonMap;
 use crate::model::node::{
     Deployment, Node, NodeSpec, PlanKind, PowerState, ProvisionState, StepStatus,
@@ -22,6 +23,14 @@ impl State {
     /// The origin of the node's deployment, if that was not made for its present lessee.
     #[must_use]
     pub fn inherited(&self, node: &Node) -> Option<Inherited> {
+        let users = &self.parts(node.id).tenancy.deployments;
+        let of_request = node.deployment.as_ref().and_then(|it| users.get(&it.id));
+        // A rebuild for another lessee may have failed before the node came back to this one.
+        if self.feature_level >= FeatureLevel::ISOLATES_TENANTS
+            && of_request.is_some_and(|it| !it.is_empty() && *it != node.spec.lessee)
+        {
+            return Some(Inherited::FromLessee);
+        }
         match self.recorded_user(node)? {
             user if user == node.spec.lessee => None,
             "" => Some(Inherited::FromOwner),
