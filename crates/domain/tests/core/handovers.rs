@@ -384,3 +384,13 @@ fn renewed_lease_keeps_the_config_drive_through_a_live_system() {
     let basis = world.state.rebuild_basis(world.node(), true).unwrap();
     assert_eq!(basis.spec.config_drive, with_key("blue", None).config_drive);
 }
+
+#[test]
+fn unfinished_cleaning_of_a_node_without_a_project_closes_it_to_a_lessee() {
+    let mut world = deploying_for("");
+    world.settle();
+    world.verb(ProvisionVerb::Undeploy).unwrap();
+    fail_at(&mut world, Step::PrepareCleaning);
+    lease(&mut world, "blue");
+    assert!(world.state.awaits_cleaning_for_lessee(world.node()));
+}

@@ -10,7 +10,7 @@ use crate::machine::Event;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{
     DeployInterface, Deployment, ManagementChange, Node, NodeSpec, PlanKind, PowerState,
-    ProvisionState, Step,
+    ProvisionState, Step, StepStatus,
 };
 use crate::model::{FeatureLevel, Revision};
 
@@ -99,6 +99,11 @@ impl Tenancy {
                         self.note_uncleaned(node.spec.owner.clone(), isolates);
                     }
                     self.change_owner(&node.spec, spec);
+                }
+                // The cleaning may follow a system that was recorded for no project.
+                let is_first_lease = node.spec.tenant().is_empty() && !spec.lessee.is_empty();
+                if isolates && is_first_lease && is_cleaning_unfinished(node) {
+                    self.uncleaned.get_or_insert_with(|| UNKNOWN.to_owned());
                 }
                 let had_project = !node.spec.owner.is_empty() || self.owner_changed_at.is_some();
                 let has_lost_project =
@@ -244,6 +249,12 @@ fn continues(old: &Deployment, new: &Deployment) -> bool {
     } else {
         keeps_drive(old, new)
     }
+}
+
+fn is_cleaning_unfinished(node: &Node) -> bool {
+    let plan = node.plan.iter().filter(|it| it.kind == PlanKind::Clean);
+    node.provision.state != ProvisionState::Available
+        && plan.flat_map(|it| &it.steps).any(|it| !matches!(it.status, StepStatus::Done { .. }))
 }
 
 /// Whether the machine no longer runs what it has booted before.
