@@ -148,7 +148,7 @@ impl VolumeRequest {
 }
 
 /// The `controller` of each of a document's `logical_disks`.
-fn controllers(document: &JsonMap) -> impl Iterator<Item = Option<&str>> {
+pub(super) fn controllers(document: &JsonMap) -> impl Iterator<Item = Option<&str>> {
     document
         .get("logical_disks")
         .and_then(Value::as_array)

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::VolumeRequest;
-use super::controller_raid::names_controller;
+use super::controller_raid::{controllers, names_controller};
 use crate::model::Invalid;
 use crate::model::json::JsonMap;
 
@@ -138,6 +138,14 @@ pub struct RaidArray {
     pub disks: Vec<String>,
 }
 
+/// Whether a document without any `controller` has fields that only a controller's volumes have.
+/// The node's RAID interface then decides.
+fn fits_only_controller(document: &JsonMap) -> bool {
+    controllers(document).all(|it| it.is_none())
+        && serde_json::from_value::<RaidConfig>(document.clone().into()).is_err()
+        && VolumeRequest::all_in(document).is_ok()
+}
+
 impl RaidConfig {
     /// Parses Ironic's format; an empty object requests no arrays. Any document is accepted under
     /// the key `requested`, and is validated when the arrays are created.
@@ -152,6 +160,9 @@ impl RaidConfig {
             let logical_disks =
                 Self::supported(requested).map(|config| config.logical_disks).unwrap_or_default();
             return Ok(Some(Self { logical_disks, requested: Some(requested.clone()) }));
+        }
+        if fits_only_controller(&object) {
+            return Self::read(JsonMap::from_iter([("requested".to_owned(), object.into())]));
         }
         if names_controller(&object) {
             let shown = serde_json::Value::Object(object.clone()).to_string();
@@ -313,5 +324,13 @@ mod tests {
             assert_eq!(refused.field, "target_raid_config");
             assert!(refused.to_string().contains(reason), "{given}: {refused}");
         }
+    }
+
+    #[test]
+    fn read_accepts_drive_ids_without_a_controller() {
+        let disk = json!({"size_gb": "MAX", "raid_level": "1", "physical_disks": ["0", "1"]});
+        let config = read(json!({"logical_disks": [disk]})).unwrap().unwrap();
+        assert_eq!(config.to_json()["logical_disks"][0], disk);
+        assert!(config.check_software().is_err());
     }
 }
