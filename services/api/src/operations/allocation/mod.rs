@@ -24,6 +24,14 @@ impl Api {
     ) -> Result<v1::Allocation, Failure> {
         let (caller, request) = requester.identify("create_allocation", request)?;
         let created = self.allocate(caller, &request).await?;
+        let is_foreign = |state: &State| {
+            let found = state.allocation(created);
+            found.is_some_and(|it| !project::sees_allocation(requester.who.project(), state, it))
+        };
+        if self.ledger.look(is_foreign) {
+            let reason = "has been used by another project; choose a random one";
+            return Err(Invalid::new("command_id", "", reason).into());
+        }
         self.committed_allocation(&created.to_string())
     }
 
