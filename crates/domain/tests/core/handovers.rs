@@ -394,3 +394,15 @@ fn unfinished_cleaning_of_a_node_without_a_project_closes_it_to_a_lessee() {
     lease(&mut world, "blue");
     assert!(world.state.awaits_cleaning_for_lessee(world.node()));
 }
+
+#[test]
+fn allocation_of_a_deployed_node_can_be_deleted_after_its_lease() {
+    let mut world = prepared_by_blue();
+    deploy(&mut world, deployment());
+    world.settle();
+    let delete = CommandBody::DeleteAllocation { allocation: world.node().allocation.unwrap() };
+    assert!(world.send(delete.clone()).is_err());
+    lease(&mut world, "red");
+    world.expect(delete);
+    assert!(world.node().allocation.is_none() && world.node().deployment.is_some());
+}

@@ -149,7 +149,10 @@ pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
     let Some(node) = node.filter(|node| node.allocation == Some(id)) else {
         return Ok(vec![(Subject::Allocation(id), Event::AllocationDeleted {})]);
     };
-    if !is_idle(node.provision.state) && node.maintenance.is_none() {
+    // A project that has lost the node cannot undeploy it.
+    let is_lost = state.feature_level >= FeatureLevel::ISOLATES_TENANTS
+        && state.former_user(node) == Some(&existing(state, id)?.spec.owner);
+    if !is_idle(node.provision.state) && node.maintenance.is_none() && !is_lost {
         return Err(Rejection::IllegalTransition {
             node: node.label(),
             state: node.provision.state,
