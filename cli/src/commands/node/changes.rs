@@ -34,9 +34,13 @@ struct Change {
 
 impl Changes {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let changes = changes(&of_node(&session.client, &self.node).await?);
+        let events = of_node(&session.client, &self.node).await?;
+        let changes = changes(&events);
         if session.format.is_data() {
             return session.format.data(&changes);
+        }
+        if !events.iter().any(|event| FINDINGS.iter().any(|(kind, _)| *kind == event.r#type)) {
+            return print("nothing to compare: the history that you can read has no inventory\n");
         }
         if changes.is_empty() {
             return print("nothing has changed between two inspections\n");
