@@ -133,8 +133,15 @@ impl Reconciler<'_> {
                 node: machine.name.clone(),
                 ..ListPortsRequest::default()
             };
-            let listed = self.session.client.list_ports(request).await?.ports;
-            ports.extend(listed.into_iter().filter_map(|port| Some(port.spec?.address)));
+            match self.session.client.list_ports(request).await {
+                Err(Error::Refused(it)) if it.code == tonic::Code::PermissionDenied => {
+                    return Err(Failure::from(Error::Refused(it))
+                        .hint("a project cannot manage ports; remove `ports` from the manifest"));
+                }
+                listed => {
+                    ports.extend(listed?.ports.into_iter().filter_map(|it| Some(it.spec?.address)))
+                }
+            }
         }
         let steps = difference::steps(machine, node.as_ref(), &ports, &verdict)
             .map_err(|reason| Failure::refused(format!("node {} {reason}", machine.name)))?;
