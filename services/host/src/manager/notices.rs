@@ -1,6 +1,6 @@
 //! Tells retired hosts to stop whenever they return, and reports those that keep running.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use super::{INTERVAL, Manager};
 use crate::Error;
 use crate::files::record::{from_json, to_json};
 use crate::files::secrets::Secrets;
-use crate::plan::retirement::{Notice, proofs};
+use crate::plan::retirement::{self, Notice, proofs};
 
 /// Returning members grant no lease for three times as long.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -35,7 +35,12 @@ pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
         keys.extend(next.and_then(|it| Some(from_json::<(String, String)>(&it.value, "").ok()?.1)));
         let own = manager.own();
         let mut visits = Vec::new();
-        for (host_id, address) in record.retirements.hosts {
+        let mut hosts = BTreeSet::from_iter(record.retirements.hosts);
+        // A host may have been lost before it made the move that this one has recorded.
+        hosts.extend(
+            manager.view().iter().flat_map(|it| retirement::of(it, &Default::default()).hosts),
+        );
+        for (host_id, address) in hosts {
             let restoration = record.retirements.restoration.clone();
             let notice = Notice {
                 cluster_id: own.cluster_id,
