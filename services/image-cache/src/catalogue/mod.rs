@@ -280,6 +280,17 @@ impl Catalogue {
             .collect()
     }
 
+    /// Whether a file of the image has been deleted or truncated behind the cache's back.
+    pub(crate) fn is_lost(&self, entry: &Entry) -> bool {
+        let Ok(id) = entry.id.parse() else { return false };
+        let size = |path| match std::fs::metadata(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Some(0),
+            found => found.ok().map(|it| it.len()),
+        };
+        let sizes = size(self.layout.pack(id)).zip(size(self.layout.manifest(id)));
+        sizes.is_some_and(|(pack, manifest)| pack + manifest < entry.stored_bytes())
+    }
+
     /// Sets the time since an entry's last use.
     pub(crate) fn set_idle(&self, key: &Key, idle: Duration) -> io::Result<()> {
         let mut all = self.lock();

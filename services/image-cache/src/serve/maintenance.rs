@@ -109,7 +109,8 @@ impl Maintenance {
         let Shared { config, catalogue, replicas, uploads, .. } = &*self.shared;
         let space = Space::of(&config.data_dir)?;
         let taken_bytes = catalogue.used().stored_bytes + uploads.reserved_bytes(None);
-        let images = catalogue.entries().into_iter().map(|(key, entry, _)| {
+        let intact = catalogue.entries().into_iter().filter(|it| !catalogue.is_lost(&it.1));
+        let images = intact.map(|(key, entry, _)| {
             message!(v1::CachedImage {
                 key: key.to_string(),
                 stored_bytes: entry.stored_bytes(),
@@ -145,8 +146,10 @@ impl Maintenance {
             message: message.to_owned(),
         };
         let key = Key::parse(&request.key).ok_or_else(|| failed("it is malformed"))?;
-        if shared.catalogue.list().iter().any(|entry| entry.id == request.id) {
-            return Ok(());
+        if let Some(entry) = shared.catalogue.list().iter().find(|entry| entry.id == request.id) {
+            let lost = entry.id.parse().ok().filter(|_| shared.catalogue.is_lost(entry));
+            let Some(id) = lost else { return Ok(()) };
+            shared.catalogue.drop_image(id).map_err(|error| failed(&error.to_string()))?;
         }
         // The same source may have given another pack here, with another compression level.
         let spare_key = Key::of(&[&request.key, &request.id]);

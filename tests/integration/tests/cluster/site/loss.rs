@@ -100,3 +100,14 @@ async fn an_emptied_first_host_rejoins_without_replacing_the_history() {
     // It stands for election again.
     assert!(!site.path("h1/var/api/catching-up").exists());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_copy_is_replaced_before_the_other_host_retires() {
+    let site = Site::of(2).await;
+    upload(&site, 1, "golden", 1).await;
+    let copy =
+        async || files(&site, "h2/var/image-cache/images", ".pack").pop().ok_or_else(String::new);
+    std::fs::remove_file(wait_for("the copy", LIMIT, copy).await.unwrap()).unwrap();
+    site.must(2, "host retire 1").await;
+    site.must(2, "image verify golden").await;
+}
