@@ -45,6 +45,20 @@ pub(crate) async fn draft(
     within(TIMEOUT, client(transport, host)?.draft_credential(request)).await.map(drop)
 }
 
+/// Whether the host has answered a check, and objects.
+pub(crate) fn is_refusal(status: &Status) -> bool {
+    status.code() == tonic::Code::FailedPrecondition
+}
+
+/// The reason why the host's services would not start again. A host that does not respond has none:
+/// it may need the reboot.
+pub(crate) async fn restart_obstacle(transport: &Transport, host: &Host) -> Option<String> {
+    let request = bessemer_proto::message!(v1::CheckChangeRequest { restart: true });
+    let status =
+        within(TIMEOUT, client(transport, host).ok()?.check_change(request)).await.err()?;
+    is_refusal(&status).then(|| status.message().to_owned())
+}
+
 /// Each running host's objection to a change, if it has one or does not respond.
 pub(crate) async fn objections(
     transport: &Transport,

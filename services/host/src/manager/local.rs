@@ -38,18 +38,13 @@ pub(super) async fn check_configs(manager: Arc<Manager>) -> Result<(), Error> {
         let checked = manager.snapshot().await;
         let mut delay = RECHECK_INTERVAL;
         for service in Service::ALL {
-            let result = manager.checks.config(service, &manager.dirs.file(service.file())).await;
-            let result = result.and_then(|()| manager.check_identity(service));
+            let result = manager.check_config(service).await;
             // A renewal or an editor was halfway.
             if manager.snapshot().await != checked {
                 break;
             }
             delay = if result.is_ok() { delay } else { INTERVAL };
-            let program = service.program();
-            manager.report(
-                service.file(),
-                result.map_err(|reason| Error::WouldNotStart { program, reason }),
-            );
+            manager.report(service.file(), result);
         }
         let until_changed = async {
             while manager.dirs.snapshot() == checked {
@@ -61,6 +56,14 @@ pub(super) async fn check_configs(manager: Arc<Manager>) -> Result<(), Error> {
 }
 
 impl Manager {
+    /// Fails if the service would not start with its current file.
+    pub(super) async fn check_config(&self, service: Service) -> Result<(), Error> {
+        let result = self.checks.config(service, &self.dirs.file(service.file())).await;
+        result
+            .and_then(|()| self.check_identity(service))
+            .map_err(|reason| Error::WouldNotStart { program: service.program(), reason })
+    }
+
     /// A valid file can still be that of another cluster or member.
     fn check_identity(&self, service: Service) -> Result<(), String> {
         let Some(View { own, .. }) = self.view() else { return Ok(()) };

@@ -19,6 +19,7 @@ use tower::Layer;
 
 use super::{Manager, check_network_boot, credentials, follow};
 use crate::Error;
+use crate::files::Service;
 use crate::files::record::to_json;
 use crate::files::secrets::Secrets;
 use crate::files::url;
@@ -98,7 +99,14 @@ impl HostService for Manager {
         &self,
         request: Request<v1::CheckChangeRequest>,
     ) -> Result<Response<v1::CheckChangeResponse>, Status> {
-        let v1::CheckChangeRequest { credential, boot_range, .. } = request.into_inner();
+        let v1::CheckChangeRequest { credential, boot_range, restart, .. } = request.into_inner();
+        if restart {
+            for service in Service::ALL {
+                let refused = |it| Status::failed_precondition(format!("{}: {it}", service.file()));
+                self.check_config(service).await.map_err(refused)?;
+            }
+            return Ok(Response::new(v1::CheckChangeResponse::default()));
+        }
         let checked = if credential.is_empty() {
             check_network_boot(self.own().address, &boot_range)
         } else {

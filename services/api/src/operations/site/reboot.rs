@@ -60,10 +60,14 @@ impl Api {
         if let Some((file, error)) = errors.iter().find(|(task, _)| task.ends_with(".toml")) {
             return Err(refuse(format!("{file}: {error}")));
         }
-        for other in members.iter().filter(|it| it.id != id && it.up == Some(true)) {
-            let status = members::status(&self.transport, &other.address).await.ok().flatten();
+        // That status is some seconds old, and a script may have edited a file just now.
+        if let Some(obstacle) = hosts::restart_obstacle(&self.transport, host).await {
+            return Err(refuse(obstacle));
+        }
+        for member in members.iter().filter(|it| it.up == Some(true)) {
+            let status = members::status(&self.transport, &member.address).await.ok().flatten();
             if status.and_then(|it| it.disk).is_some_and(|it| it.free_bytes < FREE_BYTES_MIN) {
-                return Err(refuse(format!("the disk of member {} is full", other.id)));
+                return Err(refuse(format!("the disk of member {} is full", member.id)));
             }
         }
         Ok(())
