@@ -37,6 +37,13 @@ async fn a_stale_join_file_brings_back_neither_tokens_nor_keys() {
     site.kill(2);
     assert_refused(site.init(3, "--restore late --keys stale.json").await, "authority was rotated");
     site.init(3, "--restore late --keys h1/etc").await.unwrap();
+    site.serve(3).await;
+    site.must(3, "cluster backup later").await;
+    site.kill(3);
+    assert_refused(
+        site.init(4, "--restore later --keys stale.json").await,
+        "authority was rotated",
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

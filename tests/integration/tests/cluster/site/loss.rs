@@ -64,6 +64,8 @@ async fn a_site_continues_from_a_survivor_and_from_a_backup() {
     assert_refused(site.init(2, "--recover").await, "must be stopped");
     site.kill(2);
     std::fs::remove_dir_all(site.path("h2/var/backups")).ok();
+    // As an interrupted attempt leaves it.
+    std::fs::create_dir_all(site.path("h2/var/api/.recovering/index")).unwrap();
     site.init(2, "--recover").await.unwrap();
     site.serve(2).await;
     assert!(site.must(2, "cluster holds").await.contains("kept"));
@@ -77,6 +79,8 @@ async fn a_site_continues_from_a_survivor_and_from_a_backup() {
     assert_refused(site.init(7, &restore).await, keys.split(' ').next().unwrap());
     site.init(7, &format!("{restore} --keys h2/etc/join.json")).await.unwrap();
     site.serve(7).await;
+    let token = site.must(7, "host join-token").await;
+    assert_refused(site.init(2, &format!("--join {token}")).await, "has been retired");
     site.join(8, 7).await;
     assert_eq!(site.must(8, "node list -o name").await, "kept");
     site.must(8, "event verify").await;
@@ -110,4 +114,20 @@ async fn a_deleted_copy_is_replaced_before_the_other_host_retires() {
     std::fs::remove_file(wait_for("the copy", LIMIT, copy).await.unwrap()).unwrap();
     site.must(2, "host retire 1").await;
     site.must(2, "image verify golden").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retried_restore_knows_the_hosts_that_joined_after_the_backup() {
+    let mut site = Site::of(1).await;
+    site.must(1, "cluster backup early").await;
+    site.join(2, 1).await;
+    site.kill(1);
+    site.kill(2);
+    site.init(7, "--restore early --keys h2/etc").await.unwrap();
+    // As a failed attempt leaves it.
+    std::fs::remove_dir_all(site.path("h7/var/api")).unwrap();
+    std::fs::create_dir_all(site.path("h7/var/api/.restoring")).unwrap();
+    site.init(7, "--restore early --keys h2/etc").await.unwrap();
+    site.serve(7).await;
+    assert!(site.must(7, "host list").await.contains(&site.address(2)));
 }
