@@ -74,6 +74,7 @@ impl Serve {
             .await
             .map_err(failed("member"))?;
         services.spawn(async { member.stopped().await.map_err(failed("member")) });
+        check_ports(&conductor)?;
         let joined = CancellationToken::new();
         let mode = Mode::Embedded(joined.clone());
         let manager = manager::run(dirs.clone(), Box::new(InProcess), mode, stop.clone());
@@ -82,12 +83,12 @@ impl Serve {
         // Before the conductor, whose id would be another host's if the member's is.
         let client = ready::client(dirs, &own)?;
         tokio::select! {
-                    Some(ended) = services.join_next() => {
-        dirs.check_not_retired()?;
-        return ended.map_err(failed("serve"))?;
+            Some(ended) = services.join_next() => {
+                dirs.check_not_retired()?;
+                return ended.map_err(failed("serve"))?;
+            }
+            voter = retry(async || ready::until_voter(dirs, &client, &own).await) => voter?,
         }
-                    voter = retry(async || ready::until_voter(dirs, &client, &own).await) => voter?,
-                }
         joined.cancel();
         let agent =
             conductor.fake.as_ref().map(|fake| fake.agent_program.clone()).unwrap_or_default();
@@ -113,4 +114,18 @@ impl Serve {
             refused = announce => refused,
         }
     }
+}
+
+/// The conductor starts after the member has become a voter. If it failed then, a new host would
+/// take the quorum of a small site with it.
+fn check_ports(config: &bessemer_conductor::Config) -> Result<(), Failure> {
+    let http = config.http.as_ref().map(|it| it.listen);
+    let https = config.http.as_ref().and_then(|it| it.https.as_ref()).map(|it| it.listen);
+    for address in [Some(config.listen), config.metrics_listen, http, https].into_iter().flatten() {
+        std::net::TcpListener::bind(address).map_err(|error| {
+            Failure::failed(format!("conductor: cannot listen on {address}: {error}"))
+                .hint("free the port, or change it in conductor.toml")
+        })?;
+    }
+    Ok(())
 }

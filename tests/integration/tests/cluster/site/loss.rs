@@ -131,3 +131,12 @@ async fn a_retried_restore_knows_the_hosts_that_joined_after_the_backup() {
     site.serve(7).await;
     assert!(site.must(7, "host list").await.contains(&site.address(2)));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_host_whose_conductor_cannot_listen_gets_no_vote() {
+    let site = Site::of(1).await;
+    site.init(2, "--join h1/etc/join.json").await.unwrap();
+    let _taken = std::net::TcpListener::bind((site.address(2), 6387)).unwrap();
+    assert!(!site.start(2).ended(LIMIT).await.unwrap().success());
+    site.must(1, NODE).await;
+}
