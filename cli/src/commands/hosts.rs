@@ -162,7 +162,7 @@ async fn retire(
                 Exit::TimedOut,
                 format!("host {} is still retiring", host.id),
             )
-            .hint("--force does not wait for its nodes and images"));
+            .hint("--force does not wait for its nodes, images and NATS replicas"));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         host = match client.retire_host(request).await {

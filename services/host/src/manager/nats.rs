@@ -4,12 +4,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use async_nats::jetstream::response::Response;
-use async_nats::jetstream::stream::Info;
+use async_nats::jetstream::stream::{ClusterInfo, Info};
 use async_nats::jetstream::{self, ErrorCode};
 use async_nats::{Client, ConnectErrorKind, ConnectOptions, RequestErrorKind};
 use bessemer_domain::model::site::{Service, ports};
 use bessemer_domain::process::outbox::STREAM;
 use bessemer_runtime::disk::Space;
+use futures::TryStreamExt;
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
@@ -125,6 +126,21 @@ async fn probe(manager: &Manager, view: &View) -> Result<(), Fault> {
         return Err(Fault::Hung("a request for the stream blocks its connection".to_owned()));
     }
     if has_majority(view).await { Err(Fault::NoStream(reason)) } else { Ok(()) }
+}
+
+/// `None` unless this host's server has caught up with the stream and its durable consumers.
+pub(super) async fn check_replicas(manager: &Manager) -> Option<()> {
+    let client = connect(manager).await.ok()?;
+    let name = client.server_info().server_name;
+    let is_current = |cluster: &ClusterInfo| {
+        let mut own = cluster.replicas.iter().filter(|it| it.name == name);
+        cluster.leader.is_some() && own.all(|it| it.current)
+    };
+    let stream = jetstream::new(client).get_stream(STREAM).await.ok()?;
+    let consumers: Vec<_> = stream.consumers().try_collect().await.ok()?;
+    let durable = consumers.iter().filter(|it| it.config.durable_name.is_some());
+    let mut groups = durable.flat_map(|it| &it.cluster).chain(&stream.cached_info().cluster);
+    groups.all(is_current).then_some(())
 }
 
 /// Without a majority of the servers, no restart of this one helps.

@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use tower::Layer;
 
-use super::{Manager, check_network_boot, credentials, follow};
+use super::{Manager, check_network_boot, credentials, follow, nats};
 use crate::Error;
 use crate::files::Service;
 use crate::files::record::to_json;
@@ -25,6 +25,9 @@ use crate::files::secrets::Secrets;
 use crate::files::url;
 use crate::plan::View;
 use crate::plan::retirement::{self, Notice, Refusal};
+
+/// Shorter than the member's timeout, after which this host would count as down.
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(1);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -99,7 +102,14 @@ impl HostService for Manager {
         &self,
         request: Request<v1::CheckChangeRequest>,
     ) -> Result<Response<v1::CheckChangeResponse>, Status> {
-        let v1::CheckChangeRequest { credential, boot_range, restart, .. } = request.into_inner();
+        let v1::CheckChangeRequest { credential, boot_range, restart, nats_handover, .. } =
+            request.into_inner();
+        if nats_handover {
+            let lacks = || Status::failed_precondition("its NATS server has no current replica");
+            let checked = tokio::time::timeout(REPLICA_TIMEOUT, nats::check_replicas(self)).await;
+            checked.ok().flatten().ok_or_else(lacks)?;
+            return Ok(Response::new(v1::CheckChangeResponse::default()));
+        }
         if restart {
             for service in Service::ALL {
                 let refused = |it| Status::failed_precondition(format!("{}: {it}", service.file()));

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bessemer_access::{SiteToken, token_hash};
 use bessemer_domain::model::ids::ConductorId;
-use bessemer_domain::model::site::{Host, HostState, Issuer, Service, Site, SiteCommand, ports};
+use bessemer_domain::model::site::{
+    Host, HostState, Issuer, Service, Site, SiteCommand, ports, settings,
+};
 use bessemer_domain::{CommandBody, FeatureLevel, Invalid, Rejection, State};
 use bessemer_proto::{message, v1};
 use bessemer_wire::Failure;
@@ -241,7 +243,34 @@ impl Api {
             return Some(format!("its image cache, because no other has {}", lost.join(", ")));
         }
         let images = inventory.only_in(&cache);
-        (!images.is_empty()).then(|| format!("another cache to copy {}", images.join(", ")))
+        if !images.is_empty() {
+            return Some(format!("another cache to copy {}", images.join(", ")));
+        }
+        let lagging = self.lagging_nats_host(id).await?;
+        Some(format!("the NATS server of host {lagging} to copy the stream and its consumers"))
+    }
+
+    /// A host whose NATS server still needs that of the retiring one. Hosts that are down can
+    /// neither give nor take a copy.
+    async fn lagging_nats_host(&self, retiring: u64) -> Option<u64> {
+        let site = self.site();
+        let is_server = |id| site.servers(Service::Nats).any(|it| it.0 == id);
+        if !is_server(retiring)
+            || site.value(settings::NATS_URL.name) != "hosts"
+            || self.ledger.look(State::feature_level) < FeatureLevel::BOUNDS_STORAGE
+        {
+            return None;
+        }
+        let request = message!(v1::CheckChangeRequest { nats_handover: true });
+        let mut lagging = None;
+        for (id, objection) in hosts::objections(&self.transport, &site, request).await {
+            match objection.map(|it| hosts::is_refusal(&it)) {
+                Some(false) if id == retiring => return None,
+                Some(true) if id != retiring && is_server(id) => lagging = Some(id),
+                Some(_) | None => {}
+            }
+        }
+        lagging
     }
 }
 
