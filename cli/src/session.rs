@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bessemer_client::{Client, Error, InvalidEndpoint, Refusal};
+use bessemer_domain::model::site::Host;
 use bessemer_runtime::tls::{self, Transport};
 use clap::Args;
 use tonic::Code;
@@ -101,6 +102,7 @@ pub(crate) struct Session {
     pub is_secure: bool,
     /// Whether the caller authenticates with a token.
     pub has_token: bool,
+    certificate_file: Option<PathBuf>,
 }
 
 impl fmt::Debug for Session {
@@ -133,7 +135,15 @@ impl Session {
             actor,
             is_secure: transport.is_secure(),
             has_token: token.is_some(),
+            certificate_file: credentials.certificate_file.clone(),
         })
+    }
+
+    /// The host that the caller's certificate belongs to, if it names one.
+    pub(crate) fn host_id(&self) -> Option<u64> {
+        let pem = std::fs::read_to_string(self.certificate_file.as_ref()?).ok()?;
+        let uri = bessemer_host::pki::Certificate::all(&pem).next()?.uris.pop()?;
+        uri.rsplit(':').next()?.parse().ok().filter(|id| uri == Host::uri(*id))
     }
 
     /// Confirms a deletion, if the output is human-readable.

@@ -166,8 +166,16 @@ async fn retire(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         host = match client.retire_host(request).await {
-            // The command runs on that host, whose certificate is now refused.
+            // If the command runs on that host, its certificate is now refused.
             Err(error) if error.reason() == Some("UNAUTHENTICATED") && !session.has_token => {
+                if session.host_id().is_some_and(|id| id != host.id) {
+                    let hint = format!(
+                        "the host of this certificate may have been retired; check the state of \
+                         host {} with `bessemer host list` on another",
+                        host.id
+                    );
+                    return Err(Failure::from(error).hint(hint));
+                }
                 message!(v1::Host {
                     id: host.id,
                     address: host.address,
