@@ -35,6 +35,12 @@ impl Api {
             let reason = format!("is {}", host.state.as_str());
             return Err(Invalid::new("host", &id.to_string(), reason).into());
         }
+        let is_leaving = |it: &Host| matches!(it.state, HostState::Retiring | HostState::Leaving);
+        if let Some((other, _)) = site.hosts.iter().find(|(_, it)| is_leaving(it)) {
+            let reason =
+                format!("must wait until host {other} has retired, which changes the quorum");
+            return Err(Invalid::new("host", &id.to_string(), reason).into());
+        }
         let members = self.members().await;
         let successor = successor(&members, id)?;
         self.check_survives(id, host, &members).await?;
