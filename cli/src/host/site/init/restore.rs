@@ -175,6 +175,14 @@ impl Init {
             Failure::refused("--recover needs a host that has been set up")
                 .hint("--restore starts from a backup")
         })?;
+        if self.dirs.check_not_retired().is_err() {
+            let file = self.dirs.file(RETIRED_FILE);
+            return Err(Failure::refused(
+                "this host was removed or retired, so its data is outdated",
+            )
+            .hint("recover on one of the site's hosts, or restore a backup")
+            .hint(format!("if all of those are lost, delete {}, and repeat", file.display())));
+        }
         let secrets = Secrets::read(&self.dirs.etc())?;
         // The manager keeps this list current even if the operator maintains that in api.toml.
         let mut others = secrets.hosts.iter().filter(|it| **it != own.address).peekable();

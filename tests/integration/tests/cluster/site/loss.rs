@@ -75,6 +75,7 @@ async fn a_site_continues_from_a_survivor_and_from_a_backup() {
     let newest = async || files(&site, "h2/var/backups", ".backup").pop().ok_or_else(String::new);
     let restore = format!("--restore {}", wait_for("a backup", LIMIT, newest).await.unwrap());
     site.kill(2);
+    assert_refused(site.init(1, "--recover").await, "retired");
     let keys = site.read(2, "secret-keys");
     assert_refused(site.init(7, &restore).await, keys.split(' ').next().unwrap());
     site.init(7, &format!("{restore} --keys h2/etc/join.json")).await.unwrap();
