@@ -116,6 +116,9 @@ impl Init {
             }
         } else if is_new && !site.tokens.is_empty() {
             secrets.tokens.clear();
+        } else if let Some(own) = self.dirs.read("tokens")?.filter(|_| !is_new) {
+            // Each host has its own file, and the keys may be another host's.
+            secrets.tokens = own;
         }
         secrets.authority()?;
         if site.rotations.contains_key(&Credential::NatsLogin) && is_new {
