@@ -106,7 +106,7 @@ impl Survivor {
         let restored =
             fill(backup, dropped, &building, SoleMember { id, address: &address }, actor, changes);
         if restored.is_err() {
-            fs::remove_dir_all(&building).map_err(failed)?;
+            fs::remove_dir_all(&building).and_then(|()| fs::remove_file(backup)).map_err(failed)?;
         }
         self.close().await.map_err(failed)?;
         let restored = restored?;
@@ -133,7 +133,12 @@ impl Survivor {
 
     async fn export(&mut self, path: &Path) -> io::Result<()> {
         use std::os::unix::fs::OpenOptionsExt;
-        let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        // A truncated file would look like a backup, and keep a full disk full.
+        self.write_backup(file).await.inspect_err(|_| drop(fs::remove_file(path)))
+    }
+
+    async fn write_backup(&mut self, mut file: File) -> io::Result<()> {
         let last = self.log.get_log_state().await?.last_log_id;
         recovery::apply_through(&mut self.log, &mut self.machine, last).await?;
         let slices =
