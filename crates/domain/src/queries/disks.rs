@@ -9,7 +9,7 @@ use crate::machine::State;
 use crate::machine::rules::expectation::plans_of;
 use crate::model::disks::{Hints, selected};
 use crate::model::node::{DeployInterface, Disk, DiskHints, Node, Step, StepStatus};
-use crate::model::survey::identity::{id_hint, is_volume, stable_hints};
+use crate::model::survey::identity::{has_similar_size, id_hint, is_volume, stable_hints};
 use crate::model::survey::{DiskRules, Fate, RootRequest, Source, Survey, Work, plan};
 use crate::model::{Invalid, Problem, Reason};
 
@@ -37,13 +37,25 @@ pub fn rules(state: &State, node: &Node) -> Result<DiskRules, Invalid> {
 /// The choice of the root disk for the node's deployment.
 #[must_use]
 pub fn root_request(state: &State, node: &Node) -> RootRequest {
+    let kept = state.root_disk(node);
+    let mut earlier = state.known_disks(node);
+    earlier.extend(kept.clone().filter(|it| has_unseen_twin(node, it, &earlier)));
     RootRequest {
         hints: node.deployment.as_ref().map(|it| it.spec.root_device.clone()).unwrap_or_default(),
-        kept: state.root_disk(node),
-        earlier: state.known_disks(node),
+        kept,
+        earlier,
         replaced: state.replaced_system(node.id),
         is_own: false,
     }
+}
+
+/// Whether a RAID step has made another volume of the size of a disk without an id, and no agent
+/// has seen both. The one that remains after a failure could be either.
+fn has_unseen_twin(node: &Node, disk: &Disk, known: &[Disk]) -> bool {
+    let has_size = |size_bytes| has_similar_size(disk, &Disk { size_bytes, ..Disk::default() });
+    let volumes = node.machine.volumes.iter().filter(|it| has_size(it.size_bytes)).count();
+    let seen = known.iter().filter(|it| has_size(it.size_bytes)).count();
+    id_hint(disk, known).is_none() && volumes > seen.max(1)
 }
 
 /// The changes that the running order's remaining steps make to the disks.

@@ -3,7 +3,7 @@
 
 use bessemer_domain::model::node::{DeployInterface, Disk, Node, Step, StepStatus};
 use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::survey::identity::{Recognized, recognize, stable_hints};
+use bessemer_domain::model::survey::identity::{Recognized, id_hint, recognize, stable_hints};
 use bessemer_domain::model::survey::{Fate, RootRequest, Survey, Work, plan};
 use bessemer_domain::queries::disks;
 use bessemer_domain::queries::readiness::image::check_size;
@@ -32,7 +32,9 @@ pub(super) async fn confirm(context: &Context, job: &Job) -> Result<(), Failure>
     if is_custom && is_hinted && is_pending && job.step == Step::TearDownAgent {
         return Box::pin(record_after_plugins(context, job, &node)).await;
     }
-    if !writes || !is_pending {
+    let may_mistake =
+        matches!(job.step, Step::Plugin(_)) && read(context, job, lacks_root_without_id)?;
+    if !(writes || may_mistake) || !is_pending {
         return Ok(());
     }
     super::deadline::within(context, job, job.step.limit(), Box::pin(choose(context, job)))
@@ -45,6 +47,12 @@ pub(super) async fn confirm(context: &Context, job: &Job) -> Result<(), Failure>
                 format!("no agent has checked the root disk, and nothing was written{last}");
             Err(Failure::new(Reason::TimedOut, message))
         })
+}
+
+/// The hints for such a disk may match another, which a plug-in would get as the root disk.
+fn lacks_root_without_id(state: &State, node: &Node) -> bool {
+    let missing = state.missing_disks(node.id);
+    state.root_disk(node).is_some_and(|it| missing.contains(&it) && id_hint(&it, &[]).is_none())
 }
 
 /// Records the disk that the plug-ins of `custom-agent` were given, so that a rebuild gives them
