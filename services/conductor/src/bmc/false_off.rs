@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::{Node, PowerState, ProvisionState};
+use bessemer_domain::model::node::{HardwareType, Node, PowerState, ProvisionState};
 use bessemer_hardware::{Bmc, HardwareError};
 use tokio::time::Instant;
 
@@ -19,11 +19,17 @@ pub(crate) fn may_run(node: &Node) -> bool {
     node.agent.is_some() || node.power.state == Some(PowerState::On) || is_undeploying
 }
 
+/// Whether a person switches the power. Its state is then only recorded, and cannot be verified.
+pub(super) fn is_manual(node: &Node) -> bool {
+    node.spec.hardware_type() == Some(HardwareType::ManualManagement)
+}
+
 /// Whether the machine is on, for a call that depends on it. An `Off` that the record contradicts
 /// is believed only if it lasts.
 pub(crate) async fn is_running(bmc: &dyn Bmc, node: Option<Node>) -> Result<bool, HardwareError> {
     let mut is_on = bmc.is_on().await?;
-    let is_in_doubt = node.is_some_and(|node| may_run(&node) && !node.spec.is_fake());
+    let is_in_doubt =
+        node.is_some_and(|node| may_run(&node) && !node.spec.is_fake() && !is_manual(&node));
     let deadline = Instant::now() + FALSE_OFF_TIMEOUT;
     let mut backoff = retry::backoff();
     while !is_on && is_in_doubt && Instant::now() < deadline {

@@ -9,6 +9,7 @@ use bessemer_domain::model::node::{Node, Plan, ProvisionState};
 use bessemer_runtime::chain;
 use tokio::time::Instant;
 
+use super::false_off::is_manual;
 use super::gate::{Bmc, Medium};
 use super::identity::BmcError;
 use crate::agent::sessions::Agents;
@@ -30,7 +31,8 @@ pub(crate) async fn power_off(
     } else {
         bmc.power_off().await?;
     }
-    if !bmc.stays_on() && agents.is_alive(node).await {
+    let is_cut = !bmc.stays_on() && !bmc.node().as_ref().is_some_and(is_manual);
+    if is_cut && agents.is_alive(node).await {
         return Err(BmcError::StillRunning);
     }
     // Not before: an agent that still runs would open another session.

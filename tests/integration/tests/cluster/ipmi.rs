@@ -257,3 +257,31 @@ async fn observation_works_with_a_read_only_account() {
     assert!(run(&format!("node power off {NAME}"), 2).contains("observe_only"));
     assert!(!machine.join("orders.log").exists());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cleaning_of_a_machine_without_a_bmc_ends_while_its_agent_runs() {
+    const OTHER_ADDRESS: &str = "52:54:00:77:00:01";
+    let site = Site::start().await;
+    let cluster = &site.cluster;
+    let spec = NodeSpec { driver: "manual-management".to_owned(), ..NodeSpec::default() };
+    let request = CreateNodeRequest {
+        name: "manual".to_owned(),
+        spec: Some(spec),
+        port_addresses: vec![OTHER_ADDRESS.to_owned()],
+        ..CreateNodeRequest::default()
+    };
+    cluster.client.create_node(request).await.unwrap();
+    cluster.client.manage_node(verb("manual")).await.unwrap();
+    cluster.until_state("manual", "manageable").await.unwrap();
+    cluster.client.provide_node(verb("manual")).await.unwrap();
+    cluster.until_state("manual", "clean wait").await.unwrap();
+
+    let home = tempfile::tempdir().unwrap();
+    fs::write(home.path().join("disk"), [1; 4096]).unwrap();
+    let mut agent = tokio::process::Command::new(binary("bessemer-agent"));
+    agent.args(["--mac", OTHER_ADDRESS, "--disk", "disk", "--state-dir", "memory", "--api-url"]);
+    agent.arg(&cluster.api_urls()[0]).current_dir(&home).kill_on_drop(true);
+    let _running = agent.spawn().unwrap();
+    cluster.until_state("manual", "available").await.unwrap();
+    assert_eq!(fs::read(home.path().join("disk")).unwrap(), [0; 4096]);
+}
