@@ -45,7 +45,7 @@ pub(crate) struct Tenancy {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) earlier_system_until: Option<Revision>,
     /// From feature level 7, the last event that has taken the node from an owner or, before its
-    /// first owner, from a lessee.
+    /// first owner, has ended a lessee's deployment.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) owner_changed_at: Option<Revision>,
     /// From feature level 7, whether the unused machine has had a medium while it was not leased.
@@ -105,10 +105,10 @@ impl Tenancy {
                 if isolates && is_first_lease && is_cleaning_unfinished(node) {
                     self.uncleaned.get_or_insert_with(|| UNKNOWN.to_owned());
                 }
-                let had_project = !node.spec.owner.is_empty() || self.owner_changed_at.is_some();
-                let has_lost_project =
-                    node.spec.owner.is_empty() && node.spec.departed(spec).next().is_some();
-                if (has_new_owner && had_project) || (isolates && has_lost_project) {
+                let had_project = !node.spec.owner.is_empty()
+                    || self.owner_changed_at.is_some()
+                    || !self.before_owner.is_empty();
+                if has_new_owner && had_project {
                     self.owner_changed_at = Some(change.record.revision);
                 }
             }
@@ -133,6 +133,9 @@ impl Tenancy {
                     .map(|it| if isolates && it.is_empty() { node.spec.owner.clone() } else { it });
                 self.note_uncleaned(user.unwrap_or_default(), isolates);
                 self.deployments.clear();
+                if isolates && node.spec.owner.is_empty() && self.uncleaned.is_some() {
+                    self.owner_changed_at = Some(change.record.revision);
+                }
             }
             Event::ProvisionStateChanged {
                 from,
