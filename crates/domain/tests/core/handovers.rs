@@ -406,3 +406,17 @@ fn allocation_of_a_deployed_node_can_be_deleted_after_its_lease() {
     world.expect(delete);
     assert!(world.node().allocation.is_none() && world.node().deployment.is_some());
 }
+
+#[test]
+fn retry_after_another_change_of_lessee_stays_with_the_user_of_its_config_drive() {
+    let mut world = prepared_by_blue();
+    deploy(&mut world, with_key("blue", None));
+    world.settle();
+    lease(&mut world, "red");
+    rebuild_with_new_drive(&mut world);
+    fail_at(&mut world, Step::PrepareImage);
+    lease(&mut world, "green");
+    world.verb(ProvisionVerb::Rebuild(Some(Box::new(with_key("blue", None))))).unwrap();
+    world.settle();
+    assert_eq!(world.state.inherited(world.node()), Some(Inherited::FromLessee));
+}

@@ -10,6 +10,24 @@ use crate::model::FeatureLevel;
 use crate::model::ids::NodeId;
 use crate::model::node::{Node, NodeSpec};
 
+/// The keys of `instance_info` that describe an image and its partitions, and hold no secret.
+const IMAGE_KEYS: [&str; 14] = [
+    "ephemeral_format",
+    "ephemeral_gb",
+    "image_checksum",
+    "image_disk_format",
+    "image_download_source",
+    "image_os_hash_algo",
+    "image_os_hash_value",
+    "image_source",
+    "image_type",
+    "kernel",
+    "preserve_ephemeral",
+    "ramdisk",
+    "root_gb",
+    "swap_mb",
+];
+
 /// Nodes with a deployment from before their tenant, and its user: empty for the owner or an
 /// operator.
 pub(crate) struct EarlierUsers(BTreeMap<NodeId, String>);
@@ -62,7 +80,7 @@ fn without_request(node: &Node) -> Option<Event> {
     let named = spec.instance_info.get("image_source").and_then(|it| it.as_str());
     let has_image = named.is_some() && named == node.deployment.as_ref().and_then(|it| it.source());
     spec.instance_info.retain(|key, _| {
-        MACHINE_KEYS.contains(&key.as_str()) || (has_image && key.starts_with("image_"))
+        MACHINE_KEYS.contains(&key.as_str()) || (has_image && IMAGE_KEYS.contains(&key.as_str()))
     });
     spec.instance_name.clear();
     (spec != *node.spec).then(|| Event::NodeUpdated { name: node.name.clone(), spec: spec.into() })

@@ -82,35 +82,7 @@ impl Tenancy {
             Event::NodeAllocated { allocation } => node.allocation = Some(*allocation),
             Event::NodeReturned {} => node.allocation = None,
             Event::NodeUpdated { spec, .. } => {
-                let has_new_owner = isolates && spec.owner != node.spec.owner;
-                let has_used_it = self.is_used_by_owner
-                    || (node.spec.lessee.is_empty()
-                        && (node.machine.staged.is_some()
-                            || node.management.virtual_media.is_some()));
-                if spec.lessee != node.spec.lessee
-                    || (has_new_owner && (has_used_it || self.is_owners(node, previous)))
-                {
-                    // Stored states of such a node have no name here, and no rule needs one.
-                    let is_for_nobody = spec.tenant().is_empty() && !spec.separates_tenants();
-                    self.hand_over(node, previous, isolates && !is_for_nobody);
-                }
-                if has_new_owner {
-                    if has_used_it && node.deployment.is_none() {
-                        self.note_uncleaned(node.spec.owner.clone(), isolates);
-                    }
-                    self.change_owner(&node.spec, spec);
-                }
-                // The cleaning may follow a system that was recorded for no project.
-                let is_first_lease = node.spec.tenant().is_empty() && !spec.lessee.is_empty();
-                if isolates && is_first_lease && is_cleaning_unfinished(node) {
-                    self.uncleaned.get_or_insert_with(|| UNKNOWN.to_owned());
-                }
-                let had_project = !node.spec.owner.is_empty()
-                    || self.owner_changed_at.is_some()
-                    || !self.before_owner.is_empty();
-                if has_new_owner && had_project {
-                    self.owner_changed_at = Some(change.record.revision);
-                }
+                self.note_update(node, previous, spec, change);
             }
             Event::DeploymentRequested { deployment: new } => {
                 self.note_rebuild(node, previous, new, isolates);
@@ -161,6 +133,45 @@ impl Tenancy {
         }
     }
 
+    /// Records a change of the owner or the lessee.
+    fn note_update(
+        &mut self,
+        node: &Node,
+        previous: Option<&Deployment>,
+        spec: &NodeSpec,
+        change: &NodeChange<'_>,
+    ) {
+        let isolates = change.level >= FeatureLevel::ISOLATES_TENANTS;
+        let has_new_owner = isolates && spec.owner != node.spec.owner;
+        let has_used_it = self.is_used_by_owner
+            || (node.spec.lessee.is_empty()
+                && (node.machine.staged.is_some() || node.management.virtual_media.is_some()));
+        if spec.lessee != node.spec.lessee
+            || (has_new_owner && (has_used_it || self.is_owners(node, previous)))
+        {
+            // Stored states of such a node have no name here, and no rule needs one.
+            let is_for_nobody = spec.tenant().is_empty() && !spec.separates_tenants();
+            self.hand_over(node, previous, isolates && !is_for_nobody);
+        }
+        if has_new_owner {
+            if has_used_it && node.deployment.is_none() {
+                self.note_uncleaned(node.spec.owner.clone(), isolates);
+            }
+            self.change_owner(&node.spec, spec);
+        }
+        // The cleaning may follow a system that was recorded for no project.
+        let is_first_tenant = node.spec.tenant().is_empty() && !spec.tenant().is_empty();
+        if isolates && is_first_tenant && is_cleaning_unfinished(node) {
+            self.uncleaned.get_or_insert_with(|| UNKNOWN.to_owned());
+        }
+        let had_project = !node.spec.owner.is_empty()
+            || self.owner_changed_at.is_some()
+            || !self.before_owner.is_empty();
+        if has_new_owner && had_project {
+            self.owner_changed_at = Some(change.record.revision);
+        }
+    }
+
     /// Gives a rebuild to the user of the old system, or notes that it replaces that user's data.
     fn note_rebuild(
         &mut self,
@@ -169,10 +180,11 @@ impl Tenancy {
         new: &Deployment,
         isolates: bool,
     ) {
-        // A retry inherits from the intact deployment, not from the attempt that has failed.
-        let mut held = node.deployment.as_deref().into_iter().chain(previous.filter(|_| isolates));
-        let recorded = held.find_map(|it| Some((it, self.deployments.get(&it.id)?.clone())));
-        let Some((old, user)) = recorded else { return };
+        // A retry inherits from the intact deployment, unless it repeats the attempt's drive.
+        let held = previous.filter(|_| isolates).into_iter().chain(node.deployment.as_deref());
+        let recorded = held.filter_map(|it| Some((it, self.deployments.get(&it.id)?.clone())));
+        let basis = recorded.min_by_key(|(old, _)| !keeps_drive(old, new));
+        let Some((old, user)) = basis else { return };
         // An update of a project's image gives nobody else access.
         let is_update = !user.is_empty() && drive_contents(new).is_empty();
         if continues(old, new) || (isolates && (is_update || leaves_disks(new))) {
