@@ -100,8 +100,6 @@ impl Init {
         check_down(&reused.map(|(id, it)| (*id, it.address)).collect())?;
 
         self.check_keys(&state, &given)?;
-        // A failed attempt has left a new host with a configuration.
-        let is_new = existing.is_none() || (self.keys.is_some() && !site.hosts.contains_key(&id));
         let mut secrets = given;
         if secrets.ca_certificate.is_empty() || self.is_superseded(site, &secrets)? {
             eprintln!(
@@ -114,14 +112,14 @@ impl Init {
             for id in rotations(site) {
                 secrets.ca_key.insert_str(0, &format!("# Rotation {id}\n"));
             }
-        } else if is_new && !site.tokens.is_empty() {
+        } else if existing.is_none() && !site.tokens.is_empty() {
             secrets.tokens.clear();
-        } else if let Some(own) = self.dirs.read("tokens")?.filter(|_| !is_new) {
+        } else if let Some(own) = self.dirs.read("tokens")?.filter(|_| existing.is_some()) {
             // Each host has its own file, and the keys may be another host's.
             secrets.tokens = own;
         }
         secrets.authority()?;
-        if site.rotations.contains_key(&Credential::NatsLogin) && is_new {
+        if site.rotations.contains_key(&Credential::NatsLogin) && existing.is_none() {
             eprintln!("warning: no backup holds the NATS login; set nats.url again, with it");
         }
         secrets.check_replaces(&self.dirs)?;
