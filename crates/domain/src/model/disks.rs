@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::model::node::{Deployment, Disk, DiskHints, Node, PlanKind};
+use crate::model::node::{
+    DeployInterface, Deployment, Disk, DiskHints, Node, PlanKind, Step, StepStatus,
+};
 
 /// Root device hints, as users write them.
 pub type Hints = BTreeMap<String, String>;
@@ -88,8 +90,19 @@ impl Node {
     /// written.
     pub(crate) fn keeps_system_volume(&self) -> bool {
         let is_written = |it: &Deployment| it.write.is_some() || it.install.is_some();
+        let is_custom = self.deployment.as_ref().map(|it| it.spec.deploy_interface)
+            == Some(DeployInterface::CustomAgent);
+        // These report no write.
+        let may_install = |step: &Step| {
+            let is_in_place = is_custom && step.priority() <= Step::WriteImage.priority();
+            *step == Step::RunPlaybook || (is_in_place && matches!(step, Step::Plugin(_)))
+        };
         self.current_step().is_some_and(|(plan, ..)| {
-            plan.kind == PlanKind::Service || self.deployment.as_deref().is_some_and(is_written)
+            let mut done =
+                plan.steps.iter().filter(|it| matches!(it.status, StepStatus::Done { .. }));
+            plan.kind == PlanKind::Service
+                || self.deployment.as_deref().is_some_and(is_written)
+                || (plan.kind == PlanKind::Deploy && done.any(|it| may_install(&it.step)))
         })
     }
 }

@@ -35,7 +35,9 @@ pub(super) async fn check(
     let is_choosable = read(context, job, disks::work)?.root.is_some();
     let mut steps = node.plan.iter().cloned().chain(deploy_plan(&node)).flat_map(|it| it.steps);
     // The erasure does not change the disk's size, but a RAID step may replace the disk.
-    if !is_choosable && steps.any(|it| it.step.interface() == "raid") {
+    // No request can know the serial number of a volume that is yet to be made.
+    let names_a_drive = pending.asked().root_device.contains_key("serial");
+    if !is_choosable && !names_a_drive && steps.any(|it| it.step.interface() == "raid") {
         return Ok(readiness::image::check(&node, None, spec, size_bytes, disk)?);
     }
     let mut candidates = inventory.clone();

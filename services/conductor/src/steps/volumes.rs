@@ -4,6 +4,7 @@ use bessemer_domain::model::node::{
     ApplyRaid, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
 };
 use bessemer_domain::model::progress::Checkpoint;
+use bessemer_domain::model::survey::identity::{has_similar_size, have_same_id};
 use bessemer_domain::queries::disks;
 use bessemer_domain::{FeatureLevel, Reason, State};
 use bessemer_hardware::{StagedTask, Volume, WantedVolume};
@@ -13,6 +14,7 @@ use super::context::{Context, bmc, node_of};
 use super::job::{AttemptError, Failure, Job};
 use super::{boot_agent, checkpoint, protection, read_back, restart, survey};
 use crate::bmc::identity::BmcError;
+use crate::bmc::storage::disk_of;
 use crate::bmc::volume_change::VolumeChange;
 
 pub(super) async fn delete(context: &Context, job: &Job) -> Result<StepResult, Failure> {
@@ -92,6 +94,9 @@ async fn configure(
             })
             .await?;
         if let Some((_, root)) = requests.iter().zip(&created).find(|(it, _)| it.is_root()) {
+            if !deletes && before.contains(&json!(recorded(root.clone())).to_string()) {
+                check_existing_root(context, job, root)?;
+            }
             root_device = Some(Box::pin(root_hints(context, job, root)).await?);
         }
     }
@@ -253,6 +258,28 @@ fn agent_works_later(context: &Context, job: &Job) -> Result<bool, Failure> {
         .skip(job.index + 1)
         .map(|planned| &planned.step);
     Ok(later.any(|step| step.waits_for_agent() && !matches!(step, CreateVolumes | DeleteVolumes)))
+}
+
+/// A rebuild must not move to a volume that only happens to fit the request: it may hold data.
+fn check_existing_root(context: &Context, job: &Job, root: &Volume) -> Result<(), Failure> {
+    let volume = disk_of(&root.disk);
+    let would_move = super::context::read(context, job, |state, node| {
+        let follows = node.deployment.as_ref().is_some_and(|it| it.asked().root_device.is_empty());
+        let is_other =
+            |it| !have_same_id(&it, &volume).unwrap_or_else(|| has_similar_size(&it, &volume));
+        follows
+            && state.replaced_system(node.id).is_some()
+            && state.root_disk(node).is_some_and(is_other)
+    })?;
+    if !would_move {
+        return Ok(());
+    }
+    let message = format!(
+        "the existing volume `{}` fits the root volume, and may hold other data than the system; \
+         give the root volume its own volume_name, or name the disk with a root_device hint",
+        root.name
+    );
+    Err(Failure::new(Reason::AmbiguousRootDevice, message))
 }
 
 /// Hints for the root volume, unless they would fit another volume or drive too.

@@ -290,7 +290,7 @@ impl System {
 /// on the node before the write.
 fn follow_root_volume(node: &mut Node, change: &NodeChange<'_>) {
     if let Some(StepResult::Volumes(volumes)) = change.result()
-        && volumes.root_device.is_some()
+        && volumes.root_device.as_ref().is_some_and(|it| !it.is_empty())
         && change.level >= FeatureLevel::SURVEYS_DISKS
         && !node.keeps_system_volume()
         && let Some(deployment) = node.deployment.as_mut().filter(|it| it.spec.uses_disks())
