@@ -117,13 +117,13 @@ impl Controller {
         // A full controller may take volumes again, and a volume's own spares are released.
         self.is_read_only = false;
         for drive in &mut self.drives {
-            drive.unusable.take_if(|it| *it == HOT_SPARE);
+            drive.unusable.take_if(|it| *it == DEDICATED_SPARE);
         }
     }
 }
 
 /// One of the reasons in [`Drive::unusable`].
-pub(crate) const HOT_SPARE: &str = "hot spare";
+pub(crate) const DEDICATED_SPARE: &str = "dedicated hot spare";
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Drive {

@@ -6,7 +6,7 @@ use super::collection::Withheld;
 use super::resource::{Resource, label, same_path};
 use super::service::Service;
 use crate::profile::Profile;
-use crate::raid::{Controller, Drive, HOT_SPARE, LEVELS};
+use crate::raid::{Controller, DEDICATED_SPARE, Drive, LEVELS};
 use crate::{Disk, HardwareError, Volume};
 
 /// No disk is this small in bytes, or this large in MiB.
@@ -68,7 +68,11 @@ fn unusable(drive: &Resource) -> Option<&'static str> {
     } else if state == "Disabled" {
         Some("disabled")
     } else if !["", "None"].contains(&drive.label("/HotspareType").as_str()) {
-        Some(HOT_SPARE)
+        Some(if drive.label("/HotspareType") == "Dedicated" {
+            DEDICATED_SPARE
+        } else {
+            "hot spare"
+        })
     } else {
         None
     }
