@@ -8,7 +8,9 @@ use super::storage::{Storage, disk_of};
 
 /// A finished change of volumes.
 pub(crate) struct VolumeChange {
-    pub(crate) deleted_sizes: Vec<u64>,
+    /// Of the volumes before the step.
+    pub(crate) earlier_sizes: Vec<u64>,
+    pub(crate) deletes: bool,
     pub(crate) after: Storage,
 }
 
@@ -18,14 +20,20 @@ impl VolumeChange {
         if self.after.volumes.iter().any(|it| is_same(disk, &it.disk)) {
             return false;
         }
-        if is_volume(disk) {
-            return !self.deleted_sizes.is_empty();
-        }
         let has_size =
             |size: &u64| has_similar_size(disk, &Disk { size_bytes: *size, ..Disk::default() });
-        // A drive may have joined a volume, and not every BMC says which.
+        let may_be_earlier = self.earlier_sizes.iter().any(has_size);
+        // A failed attempt or an operator may have deleted it before this step.
+        if is_volume(disk) || disk.serial.is_empty() {
+            return self.deletes || !may_be_earlier;
+        }
+        let names_members = self.after.volumes.iter().all(|it| !it.drives.is_empty());
+        if names_members && self.after.single_drives().any(|it| is_same(disk, &it.1)) {
+            return self.deletes && may_be_earlier;
+        }
+        // A drive may have joined a volume.
         let mut drives = self.after.drives.iter().map(|it| &it.1);
-        self.deleted_sizes.iter().any(has_size)
+        (self.deletes && may_be_earlier)
             || drives.any(|drive| {
                 let is_other = have_same_serial(&disk.serial, &drive.serial) == Some(false);
                 is_same(disk, drive) || (!is_other && has_similar_size(disk, &disk_of(drive)))
@@ -44,18 +52,22 @@ mod tests {
             ("", "", 1000, true, true),
             ("OTHER", "", 1000, false, false),
             ("", "", 2000, false, true),
-            ("", "0x600508b1001c0001", 1000, false, true),
+            ("", "0x600508b1001c0001", 2000, false, true),
+            ("", "0x600508b1001c0001", 3000, true, true),
         ] {
             let disk =
                 Disk { serial: serial.into(), wwn: wwn.into(), size_bytes, ..Disk::default() };
-            for (deleted_sizes, expected) in [(vec![], by_creation), (vec![2000], by_deletion)] {
+            for (deletes, expected) in [(false, by_creation), (true, by_deletion)] {
                 let drive = bessemer_hardware::Disk {
                     serial: "DRIVE".into(),
                     size_bytes: 1000,
                     ..Default::default()
                 };
-                let after = Storage { drives: vec![(String::new(), drive)], volumes: Vec::new() };
-                let change = VolumeChange { deleted_sizes, after };
+                let after = Storage {
+                    drives: vec![(String::new(), drive)],
+                    volumes: vec![bessemer_hardware::Volume::default()],
+                };
+                let change = VolumeChange { earlier_sizes: vec![2000], deletes, after };
                 assert_eq!(change.may_have_removed(&disk), expected, "{disk}");
             }
         }

@@ -9,7 +9,7 @@ use bessemer_domain::model::node::{
     DeployInterface, Disk, DiskHints, DiskPolicy, Inventory, Node, Step,
 };
 use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::survey::{Survey, identity};
+use bessemer_domain::model::survey::Survey;
 use bessemer_domain::queries::disks;
 use bessemer_domain::queries::network::awaits_lldp;
 use bessemer_proto::v1::start_task::Task;
@@ -75,8 +75,8 @@ pub(super) async fn inventory(
     Ok(inventory)
 }
 
-/// Waits for the known disks after a RAID step has rebooted the machine. A plan that erases needs
-/// them all.
+/// Waits for the known disks after a RAID step has rebooted the machine. A later erasure accounts
+/// for those that stay missing.
 pub(super) async fn wait_after_reboot(context: &Context, job: &Job) -> Result<(), Failure> {
     let node = node_of(context, job)?;
     let mut disks = read(context, job, survey::known)?;
@@ -91,9 +91,7 @@ pub(super) async fn wait_after_reboot(context: &Context, job: &Job) -> Result<()
         return Ok(());
     }
     let wanted = Wanted { disks, ..Wanted::default() };
-    let found = find(context, &job.with_suffix("-disks"), &node, &session, &wanted).await?;
-    let missing = identity::missing(&wanted.disks, &found.survey.plain_disks());
-    if survey::erases(&node) { check_complete(0, 0, &missing) } else { Ok(()) }
+    find(context, &job.with_suffix("-disks"), &node, &session, &wanted).await.map(drop)
 }
 
 /// An inventory with LLDP neighbours, so that a moved cable is found before anything is written.

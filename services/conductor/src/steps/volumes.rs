@@ -108,13 +108,14 @@ async fn configure(
     };
     let root_device =
         root_device.or_else(|| (names_one(&before) && !names_one(&described)).then(JsonMap::new));
+    // Recreated volumes without a WWN look as they did before.
     let has_changed = described != before
+        || checkpoint::find(context, job, Checkpoint::CHANGES_VOLUMES).is_some()
         || context.cluster.replica.look(|state| {
             state.node(job.node).is_some_and(|node| node.machine.volumes.len() != after.len())
         });
     if has_changed {
-        let deleted = if deletes { before.as_slice() } else { &[] };
-        Box::pin(follow_change(context, job, deleted, needs_restart)).await?;
+        Box::pin(follow_change(context, job, &before, deletes, needs_restart)).await?;
     }
     Ok(StepResult::Volumes(Volumes {
         volumes: after.into_iter().map(recorded).collect(),
@@ -123,11 +124,12 @@ async fn configure(
     }))
 }
 
-/// Updates the known disks, and lets the agent see the new ones. `deleted` is from [`describe`].
+/// Updates the known disks, and lets the agent see the new ones. `before` is from [`describe`].
 async fn follow_change(
     context: &Context,
     job: &Job,
-    deleted: &[String],
+    before: &[String],
+    deletes: bool,
     needs_restart: bool,
 ) -> Result<(), Failure> {
     let works_later = agent_works_later(context, job)?;
@@ -137,9 +139,10 @@ async fn follow_change(
     if context.cluster.replica.look(State::feature_level) < FeatureLevel::SURVEYS_DISKS {
         return Ok(());
     }
-    let deleted = deleted.iter().filter_map(|it| serde_json::from_str::<RaidVolume>(it).ok());
-    let deleted_sizes = deleted.map(|it| it.size_bytes).collect();
-    let change = VolumeChange { deleted_sizes, after: protection::storage(context, job).await? };
+    let before = before.iter().filter_map(|it| serde_json::from_str::<RaidVolume>(it).ok());
+    let earlier_sizes = before.map(|it| it.size_bytes).collect();
+    let change =
+        VolumeChange { earlier_sizes, deletes, after: protection::storage(context, job).await? };
     survey::keep_unaffected(context, job, &change).await?;
     if works_later {
         super::disks::wait_after_reboot(context, job).await?;
