@@ -82,14 +82,29 @@ fn find<'a>(storage: &'a Storage, seen: &[Disk]) -> Hidden<'a> {
     Hidden { volumes, drives, unmatched: rest.into_iter().cloned().collect() }
 }
 
+/// Whether the BMC lists a controller's drives, and the agent sees what may be another volume.
+pub(crate) fn may_omit_volume(storage: &Storage, seen: &Survey) -> bool {
+    let disks: Vec<_> = seen.physical().map(|it| it.disk.clone()).collect();
+    let Hidden { drives, unmatched, .. } = find(storage, &disks);
+    let fixed = seen.physical().filter(|it| it.location == Location::Local && it.bus.rank() == 0);
+    // A mirror has the size of its drives, so it may have been matched with one of those.
+    let is_unlisted = |disk: &Disk| {
+        let mut volumes = storage.volumes.iter().map(|it| &it.disk);
+        !volumes.any(|it| is_same(disk, it) || has_similar_size(disk, &disk_of(it)))
+            && !storage.drives.iter().any(|it| is_same(disk, &it.1))
+    };
+    let mut others =
+        fixed.map(|it| &it.disk).filter(|it| unmatched.contains(it) || is_unlisted(it));
+    !drives.is_empty() && others.any(|it| is_volume(it) || it.serial.is_empty())
+}
+
 /// Rewrites the entries that protect a hidden drive, so that they need not match a disk of the
 /// agent. They still protect the drive if it appears.
 pub(crate) fn make_optional(storage: &Storage, policy: &mut DiskPolicy, seen: &Survey) {
     let disks: Vec<_> = seen.physical().map(|it| it.disk.clone()).collect();
     let Hidden { drives, unmatched, .. } = find(storage, &disks);
-    // The drive may belong to a volume that the BMC has omitted.
-    let mut local = seen.physical().filter(|it| it.location == Location::Local).map(|it| &it.disk);
-    if local.any(|it| unmatched.contains(it) && (is_volume(it) || it.serial.is_empty())) {
+    // The drive may belong to that volume.
+    if may_omit_volume(storage, seen) {
         return;
     }
     let is_certain = |drive: &Disk| {

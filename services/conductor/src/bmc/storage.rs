@@ -165,7 +165,8 @@ impl Storage {
         }
         let mut visible = survey.plain_disks();
         visible.retain(|disk| !survey.is_member(disk));
-        let by_agent = protected_in(seen, policy).flat_map(|disk| counterparts(disk, &visible));
+        let of_agent = self.for_agent(policy, seen).unwrap_or_else(|_| policy.clone());
+        let by_agent = protected_in(seen, &of_agent).flat_map(|disk| counterparts(disk, &visible));
         let mut policy = policy.clone();
         policy
             .skip

@@ -130,7 +130,8 @@ fn complete(
 ) -> Result<Option<String>, Failure> {
     let (absent, policy) = read(context, job, |state, node| {
         // An older agent reports an array in place of its disks.
-        let is_surveyed = state.survey(node.id).is_some_and(|it| it.source == Source::Agent);
+        let is_surveyed =
+            state.remaining_survey(node.id).is_some_and(|it| it.source == Source::Agent);
         let known = if is_surveyed && is_detailed(report) {
             survey::known(state, node)
         } else {

@@ -39,17 +39,29 @@ fn planned_volumes(node: &Node) -> Vec<String> {
 }
 
 /// The local disks with a cluster file system, which a RAID step keeps unless they are the system's.
-fn shared_disks(state: &State, node: &Node) -> Vec<Hints> {
+pub(super) fn shared_disks(state: &State, node: &Node) -> Vec<Hints> {
     let is_allowed = node.spec.erases_shared_file_systems() == Ok(true);
-    let Some(survey) = state.survey(node.id).filter(|_| !is_allowed) else { return Vec::new() };
+    let Some(survey) = state.remaining_survey(node.id).filter(|_| !is_allowed) else {
+        return Vec::new();
+    };
     let listing = survey.plain_disks();
     let root = state.root_disk(node).map(|it| recognize(&it, &listing, &listing));
+    let replaced =
+        state.replaced_system(node.id).map(|it| it.find(&listing, survey)).unwrap_or_default();
     let shared = survey.disks.iter().enumerate().filter(|(index, it)| {
         it.location == Location::Local
+            && !replaced.contains(index)
             && root != Some(Recognized::At(*index))
             && it.contents.as_ref().is_some_and(|it| !it.cluster_file_system.is_empty())
     });
     shared.map(|(_, it)| stable_hints(&it.disk, &listing)).collect()
+}
+
+/// What agents have seen of the disks that no change of volumes has affected since.
+pub(super) fn remaining_survey(state: &State, node: &Node) -> Survey {
+    let seen = state.remaining_survey(node.id).cloned();
+    let seen = seen.unwrap_or_else(|| disks::last_survey(state, node).into_owned());
+    if seen.source == Source::Bmc { Survey::default() } else { seen }
 }
 
 /// Whether the entry lists more ids than it matches disks. The others may be drives of a volume.
@@ -74,8 +86,7 @@ pub(super) async fn for_controller(
         if policy.protects_disks() { storage(context, job).await? } else { Storage::default() };
     let mut created = planned_volumes(&node);
     created.extend(wanted.iter().filter_map(|it| it.name.clone()));
-    let seen = read(context, job, |state, node| disks::last_survey(state, node).into_owned())?;
-    let seen = if seen.source == Source::Bmc { Survey::default() } else { seen };
+    let seen = read(context, job, remaining_survey)?;
     Ok(storage.protected(&policy, &seen, &created)?)
 }
 
@@ -133,6 +144,11 @@ async fn resolve(
         Storage::default()
     };
     rules.policy = storage.for_agent(&given, seen)?;
+    let is_incomplete = hidden::may_omit_volume(&storage, seen);
+    let unresolved = given.skip.iter().find(|it| has_unmatched_id(it, seen));
+    if let Some(entry) = unresolved.filter(|_| is_incomplete && rules.policy == given) {
+        return Err(Unresolved::Entry(json!(entry).to_string()).into());
+    }
     hidden::make_optional(&storage, &mut rules.policy, seen);
     if !session.examines_disks {
         check_other_agent(session, &given, &rules.policy)?;
@@ -152,7 +168,7 @@ async fn resolve(
         return Err(Failure::new(Reason::AgentTooOld, message));
     }
     rules.required_volumes.clone_from(&rules.policy.skip_volumes);
-    if !node.uses_raid_controller() || !storage.drives.is_empty() {
+    if !node.uses_raid_controller() || !(storage.drives.is_empty() || is_incomplete) {
         // A BMC may omit a volume for a while, so one that has been created is still required.
         let was_created = |name: &String| node.machine.volumes.iter().any(|it| it.name == *name);
         rules.required_volumes.retain(|it| was_created(it) || !planned_volumes(&node).contains(it));

@@ -44,14 +44,16 @@ pub(super) async fn keep_unaffected(
     change: &VolumeChange,
 ) -> Result<(), Failure> {
     let observation = read(context, job, |state, node| {
-        let policy = state.disk_policy(node).unwrap_or_default();
+        let mut survey = protection::remaining_survey(state, node);
+        let mut rules = disks::rules(state, node).unwrap_or_default();
+        rules.policy.skip.extend(protection::shared_disks(state, node));
+        let mut fates = plan(&survey, &rules, &Work::default()).fates.into_iter();
+        survey.disks.retain(|it| {
+            let is_protected = fates.next().is_some_and(|it| it.fate == Fate::Protected);
+            is_protected || (it.bus != Bus::Md && !change.may_have_removed(&it.disk))
+        });
         let mut missing = state.missing_disks(node.id).to_vec();
-        let mut kept = known(state, node);
-        kept.retain(|it| policy.skips(it) || !change.may_have_removed(it));
-        missing.retain(|it| kept.contains(it));
-        kept.retain(|it| !missing.contains(it));
-        let mut survey = Survey::default();
-        survey.disks = kept.into_iter().map(SurveyedDisk::unexamined).collect();
+        missing.retain(|it| !change.may_have_removed(it));
         survey.is_outdated = true;
         Observation::Surveyed { survey, missing, fates: Vec::new() }
     })?;

@@ -24,7 +24,7 @@ pub(crate) struct Disks {
     /// The disks of earlier surveys that it lacks.
     pub(crate) missing: Vec<Disk>,
     /// After a change of volumes and until the next survey, the disks that it has not affected.
-    pub(crate) unaffected: Vec<Disk>,
+    pub(crate) unaffected: Option<Arc<Survey>>,
     /// The fates to which the running order is held.
     pub(crate) previewed: Option<Box<PreviewedDisks>>,
 }
@@ -35,7 +35,7 @@ impl Disks {
             Event::InventoryRecorded { inventory } => {
                 node.inventory = Some(inventory.clone());
                 self.await_confirmation = false;
-                self.unaffected.clear();
+                self.unaffected = None;
                 self.identify_protected(&node.spec, node, change.level);
             }
             Event::NodeUpdated { spec, .. } => self.identify_protected(spec, node, change.level),
@@ -44,7 +44,7 @@ impl Disks {
             Event::DisksSurveyed { survey, missing, .. } => {
                 self.survey = Some(Arc::clone(survey));
                 self.missing.clone_from(missing);
-                self.unaffected.clear();
+                self.unaffected = None;
                 self.identify_protected(&node.spec, node, change.level);
             }
             Event::DisksPreviewed { previewed } => self.previewed = Some(previewed.clone()),
@@ -59,10 +59,9 @@ impl Disks {
             Some(StepResult::Volumes(result)) => {
                 fold_volumes(node, result, change.level);
                 if result.has_changed {
-                    let unaffected = self.reported_as_unaffected();
+                    let unaffected = self.survey.take().filter(|it| it.is_outdated);
                     self.missing.retain(|disk| unaffected.is_some() || !is_volume(disk));
-                    self.unaffected = unaffected.unwrap_or_default();
-                    self.survey = None;
+                    self.unaffected = unaffected.filter(|it| !it.disks.is_empty());
                     self.previewed = None;
                 }
             }

@@ -98,8 +98,8 @@ pub struct StoredParts {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) missing_disks: Vec<Disk>,
     /// The disks that a change of volumes has not affected, until the next survey.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) unaffected_disks: Vec<Disk>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) unaffected_disks: Option<Arc<Survey>>,
     /// The fates to which the running order is held.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) previewed_disks: Option<Box<PreviewedDisks>>,

@@ -40,6 +40,12 @@ impl State {
         self.parts(node).disks.survey.as_deref()
     }
 
+    /// The last survey or, after a change of volumes, the part of it that still holds.
+    #[must_use]
+    pub fn remaining_survey(&self, node: NodeId) -> Option<&Survey> {
+        self.survey(node).or_else(|| self.parts(node).disks.unaffected.as_deref())
+    }
+
     /// The disks of earlier surveys that the last one lacks.
     #[must_use]
     pub fn missing_disks(&self, node: NodeId) -> &[Disk] {
@@ -49,10 +55,8 @@ impl State {
     /// The disks and arrays that agents have seen since the last inspection or cleaning.
     #[must_use]
     pub fn known_disks(&self, node: &Node) -> Vec<Disk> {
-        let Some(survey) = self.survey(node.id) else {
-            let unaffected = &self.parts(node.id).disks.unaffected;
-            let present = if unaffected.is_empty() { node.disks() } else { unaffected };
-            return [present, self.missing_disks(node.id)].concat();
+        let Some(survey) = self.remaining_survey(node.id) else {
+            return [node.disks(), self.missing_disks(node.id)].concat();
         };
         let own = survey.disks.iter().filter(|it| it.location != Location::Bmc).map(|it| &it.disk);
         own.chain(self.missing_disks(node.id)).cloned().collect()
