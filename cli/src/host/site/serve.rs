@@ -27,6 +27,9 @@ fn failed<E: std::error::Error + 'static>(service: &'static str) -> impl Fn(E) -
     move |error| Failure::failed(format!("{service}: {}", chain(&error)))
 }
 
+/// The time that the manager gets to record a retirement of which `serve` has learned first.
+const RETIREMENT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+
 /// Without a quorum yet, this host must keep running so that the others can form one.
 async fn retry(wait: impl AsyncFn() -> Result<(), Failure>) -> Result<(), Failure> {
     loop {
@@ -49,6 +52,9 @@ impl Serve {
         let stop = bessemer_runtime::on_signal().map_err(failed("signals"))?;
         let mut services = JoinSet::new();
         let first = Box::pin(self.supervise(&mut services, &stop)).await;
+        if !services.is_empty() && first.as_ref().is_err_and(|it| it.exit() == Exit::Refused) {
+            tokio::time::timeout(RETIREMENT_TIMEOUT, stop.cancelled()).await.ok();
+        }
         stop.cancel();
         std::iter::once(first).chain(services.join_all().await).collect()
     }
