@@ -38,7 +38,7 @@ fn planned_volumes(node: &Node) -> Vec<String> {
     disks.filter_map(|disk| disk["volume_name"].as_str().map(str::to_owned)).collect()
 }
 
-/// The local disks with a cluster file system, which a RAID step keeps unless they are the system's.
+/// The local disks with a cluster file system, other than the system's. A RAID step keeps them.
 pub(super) fn shared_disks(state: &State, node: &Node) -> Vec<Hints> {
     let is_allowed = node.spec.erases_shared_file_systems() == Ok(true);
     let Some(survey) = state.remaining_survey(node.id).filter(|_| !is_allowed) else {

@@ -42,7 +42,7 @@ pub struct Site {
     pub join_tokens: BTreeMap<String, JoinToken>,
     /// The latest rotation of each credential.
     pub rotations: BTreeMap<Credential, Rotation>,
-    /// From feature level 7, the id of the last complete rotation of the authority before a restore,
+    /// From feature level 7, the id of the authority's last complete rotation before a restore,
     /// which clears `rotations`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub earlier_authority_rotation: Option<String>,
