@@ -57,7 +57,7 @@ pub(super) fn shared_disks(state: &State, node: &Node) -> Vec<Hints> {
     shared.map(|(_, it)| stable_hints(&it.disk, &listing)).collect()
 }
 
-/// What agents have seen of the disks that no change of volumes has affected since.
+/// The last survey by an agent, without the disks that a change of volumes has affected since.
 pub(super) fn remaining_survey(state: &State, node: &Node) -> Survey {
     let seen = state.remaining_survey(node.id).cloned();
     let seen = seen.unwrap_or_else(|| disks::last_survey(state, node).into_owned());
