@@ -420,3 +420,19 @@ fn retry_after_another_change_of_lessee_stays_with_the_user_of_its_config_drive(
     world.settle();
     assert_eq!(world.state.inherited(world.node()), Some(Inherited::FromLessee));
 }
+
+#[test]
+fn inspection_does_not_stand_for_an_unfinished_cleaning() {
+    for (verb, is_closed) in [(ProvisionVerb::Inspect, true), (ProvisionVerb::Provide, false)] {
+        let mut world = deploying_for("");
+        world.settle();
+        world.verb(ProvisionVerb::Undeploy).unwrap();
+        world.begin(Step::PrepareCleaning);
+        world.verb(ProvisionVerb::Abort).unwrap();
+        world.verb(ProvisionVerb::Manage).unwrap();
+        world.verb(verb).unwrap();
+        world.settle();
+        lease(&mut world, "blue");
+        assert_eq!(world.state.awaits_cleaning_for_lessee(world.node()), is_closed);
+    }
+}

@@ -58,6 +58,10 @@ pub(crate) struct Tenancy {
     /// that is otherwise not cleaned, because its deploy interface is `noop`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_unfinished_cleaning: bool,
+    /// From feature level 7, whether another plan has replaced the unfinished cleaning of a node
+    /// without a project.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_abandoned_cleaning: bool,
 }
 
 impl Tenancy {
@@ -95,8 +99,12 @@ impl Tenancy {
                 self.is_used_by_owner |= node.spec.lessee.is_empty() && !node.spec.owner.is_empty();
                 self.note_uncleaned(node.spec.lessee.clone(), isolates);
             }
-            Event::PlanStarted { plan } if isolates && plan.kind == PlanKind::Clean => {
-                self.has_unfinished_cleaning |= self.uncleaned.is_some()
+            Event::PlanStarted { plan } if isolates => {
+                self.has_abandoned_cleaning |= is_routine(plan.kind)
+                    && node.spec.tenant().is_empty()
+                    && is_cleaning_unfinished(node);
+                self.has_unfinished_cleaning |= plan.kind == PlanKind::Clean
+                    && self.uncleaned.is_some()
                     && node.spec.deploy_interface() == DeployInterface::Noop;
             }
             Event::DeploymentCleared {} => {
@@ -115,6 +123,7 @@ impl Tenancy {
                 ..
             } => {
                 self.has_unfinished_cleaning = false;
+                self.has_abandoned_cleaning = false;
                 // Staging passes through `cleaning` without erasing the disks.
                 let is_staging = *from != ProvisionState::Manageable
                     && node.plan.as_ref().is_some_and(|it| it.kind == PlanKind::Stage);
@@ -161,7 +170,8 @@ impl Tenancy {
         }
         // The cleaning may follow a system that was recorded for no project.
         let is_first_tenant = node.spec.tenant().is_empty() && !spec.tenant().is_empty();
-        if isolates && is_first_tenant && is_cleaning_unfinished(node) {
+        let is_uncleaned = self.has_abandoned_cleaning || is_cleaning_unfinished(node);
+        if isolates && is_first_tenant && is_uncleaned {
             self.uncleaned.get_or_insert_with(|| UNKNOWN.to_owned());
         }
         let had_project = !node.spec.owner.is_empty()
@@ -241,8 +251,6 @@ impl Tenancy {
 
     fn hand_over(&mut self, node: &Node, previous: Option<&Deployment>, isolates: bool) {
         let deployments = node.deployment.as_deref().into_iter().chain(previous);
-        let is_routine =
-            |kind| [PlanKind::Verify, PlanKind::Inspect, PlanKind::Clean].contains(&kind);
         let plan =
             node.plan.as_ref().filter(|it| !is_routine(it.kind) || node.last_error.is_some());
         *self = Self {
@@ -264,6 +272,11 @@ fn continues(old: &Deployment, new: &Deployment) -> bool {
     } else {
         keeps_drive(old, new)
     }
+}
+
+/// Whether such a plan is part of no deployment.
+fn is_routine(kind: PlanKind) -> bool {
+    [PlanKind::Verify, PlanKind::Inspect, PlanKind::Clean].contains(&kind)
 }
 
 fn is_cleaning_unfinished(node: &Node) -> bool {
