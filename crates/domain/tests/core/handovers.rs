@@ -436,3 +436,23 @@ fn inspection_does_not_stand_for_an_unfinished_cleaning() {
         assert_eq!(world.state.awaits_cleaning_for_lessee(world.node()), is_closed);
     }
 }
+
+#[test]
+fn request_of_an_incomplete_handover_ends_with_its_lease() {
+    for is_attempted in [false, true] {
+        let mut world = prepared_by_blue();
+        deploy(&mut world, with_key("blue", None));
+        world.settle();
+        let own = world.node().spec.instance_info.clone();
+        lease(&mut world, "red");
+        let drive = Some("red's user data".into());
+        world.update(FieldChange::InstanceInfoKey("configdrive".into(), drive)).unwrap();
+        if is_attempted {
+            rebuild_with_new_drive(&mut world);
+            fail_at(&mut world, Step::PrepareImage);
+        }
+        lease(&mut world, "");
+        lease(&mut world, "blue");
+        assert_eq!(world.node().spec.instance_info, own);
+    }
+}

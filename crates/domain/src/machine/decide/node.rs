@@ -88,6 +88,12 @@ pub(super) fn update(
         spec.instance_info.retain(|key, _| !ends_lease && MACHINE_KEYS.contains(&key.as_str()));
         spec.instance_name.clear();
     }
+    // The system's user must not get the request of a handover that has not happened.
+    if ends_lease_of(node, changes) && state.former_user(node).is_some() {
+        let keys = &state.parts(node.id).tenancy.handover_keys;
+        spec.instance_info
+            .retain(|key, _| !keys.contains(key) || MACHINE_KEYS.contains(&key.as_str()));
+    }
     for key in owners_ramdisk::ended_keys(state, node, changes) {
         spec.driver_info.remove(key);
     }
@@ -136,10 +142,14 @@ pub(super) fn update(
 /// Whether the changes end the lease of an undeployed node. The next lessee must not inherit its
 /// `instance_info` and allocation. On a deployed node, undeploying clears them.
 fn ends_unused_lease(node: &Node, changes: &[FieldChange]) -> bool {
+    ends_lease_of(node, changes) && node.deployment.is_none()
+}
+
+fn ends_lease_of(node: &Node, changes: &[FieldChange]) -> bool {
     let lessee = &node.spec.lessee;
     let is_changed =
         changes.iter().any(|it| matches!(it, FieldChange::Lessee(new) if new != lessee));
-    is_changed && !lessee.is_empty() && node.deployment.is_none()
+    is_changed && !lessee.is_empty()
 }
 
 /// From feature level 7, the projects that lose the node by the changes.

@@ -62,6 +62,10 @@ pub(crate) struct Tenancy {
     /// without a project.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_abandoned_cleaning: bool,
+    /// From feature level 7, the keys of `instance_info` that were set for the lessee while the
+    /// node had another project's system.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) handover_keys: BTreeSet<String>,
 }
 
 impl Tenancy {
@@ -87,6 +91,9 @@ impl Tenancy {
             Event::NodeReturned {} => node.allocation = None,
             Event::NodeUpdated { spec, .. } => {
                 self.note_update(node, previous, spec, change);
+                if isolates {
+                    self.note_handover_keys(node, previous, spec);
+                }
             }
             Event::DeploymentRequested { deployment: new } => {
                 self.note_rebuild(node, previous, new, isolates);
@@ -113,6 +120,7 @@ impl Tenancy {
                     .map(|it| if isolates && it.is_empty() { node.spec.owner.clone() } else { it });
                 self.note_uncleaned(user.unwrap_or_default(), isolates);
                 self.deployments.clear();
+                self.handover_keys.clear();
                 if isolates && node.spec.owner.is_empty() && self.uncleaned.is_some() {
                     self.owner_changed_at = Some(change.record.revision);
                 }
@@ -179,6 +187,19 @@ impl Tenancy {
             || !self.before_owner.is_empty();
         if has_new_owner && had_project {
             self.owner_changed_at = Some(change.record.revision);
+        }
+    }
+
+    fn note_handover_keys(&mut self, node: &Node, previous: Option<&Deployment>, spec: &NodeSpec) {
+        if spec.lessee != node.spec.lessee {
+            self.handover_keys.clear();
+        }
+        let mut held = previous.into_iter().chain(node.deployment.as_deref());
+        let user = held.find_map(|it| self.deployments.get(&it.id));
+        if !spec.lessee.is_empty() && user.is_some_and(|it| !it.is_empty() && *it != spec.lessee) {
+            let earlier = &node.spec.instance_info;
+            let set = spec.instance_info.iter().filter(|(key, it)| earlier.get(*key) != Some(*it));
+            self.handover_keys.extend(set.map(|(key, _)| key.clone()));
         }
     }
 
