@@ -16,17 +16,21 @@ pub(crate) struct VolumeChange {
 
 impl VolumeChange {
     /// In doubt the answer is yes: a disk that is wrongly expected would stop the next cleaning.
-    pub(crate) fn may_have_removed(&self, disk: &Disk) -> bool {
+    /// `disk` is one of the `known` disks.
+    pub(crate) fn may_have_removed(&self, disk: &Disk, known: &[Disk]) -> bool {
         if self.after.volumes.iter().any(|it| is_same(disk, &it.disk)) {
             return false;
         }
         let has_size =
             |size: &u64| has_similar_size(disk, &Disk { size_bytes: *size, ..Disk::default() });
-        let may_be_earlier = self.earlier_sizes.iter().any(has_size);
+        let earlier = self.earlier_sizes.iter().filter(|it| has_size(it)).count();
         // A failed attempt or an operator may have deleted it before this step.
         if is_volume(disk) || disk.serial.is_empty() {
-            return self.deletes || !may_be_earlier;
+            return self.deletes || earlier == 0;
         }
+        // Each volume is one disk, and the WWNs of other disks may show which.
+        let identified = known.iter().filter(|it| is_volume(it) && has_size(&it.size_bytes));
+        let may_be_earlier = earlier > identified.count();
         let names_members = self.after.volumes.iter().all(|it| !it.drives.is_empty());
         if names_members && self.after.single_drives().any(|it| is_same(disk, &it.1)) {
             return self.deletes && may_be_earlier;
@@ -68,8 +72,20 @@ mod tests {
                     volumes: vec![bessemer_hardware::Volume::default()],
                 };
                 let change = VolumeChange { earlier_sizes: vec![2000], deletes, after };
-                assert_eq!(change.may_have_removed(&disk), expected, "{disk}");
+                assert_eq!(change.may_have_removed(&disk, &[]), expected, "{disk}");
             }
+        }
+    }
+
+    #[test]
+    fn disk_of_a_deleted_volumes_size_stays_if_another_disk_was_that_volume() {
+        let nvme = Disk { serial: "NVME".into(), size_bytes: 2000, ..Disk::default() };
+        let volume = Disk { wwn: "0x600508b1001c0001".into(), size_bytes: 2000, ..Disk::default() };
+        let known = [nvme, volume];
+        for (earlier_sizes, expected) in [(vec![2000], false), (vec![2000, 2000], true)] {
+            let change = VolumeChange { earlier_sizes, deletes: true, after: Storage::default() };
+            assert_eq!(change.may_have_removed(&known[0], &known), expected);
+            assert!(change.may_have_removed(&known[1], &known));
         }
     }
 }

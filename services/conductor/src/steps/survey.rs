@@ -4,7 +4,7 @@ use bessemer_domain::model::Topic;
 use bessemer_domain::model::node::{Disk, Inventory, Node, Step};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::{
-    Bus, DiskRules, Fate, Source, Survey, SurveyedDisk, Work, identity, plan, uncleaned,
+    Bus, DiskRules, Fate, Location, Source, Survey, SurveyedDisk, Work, identity, plan, uncleaned,
 };
 use bessemer_domain::queries::disks;
 use bessemer_domain::{FeatureLevel, State};
@@ -48,12 +48,14 @@ pub(super) async fn keep_unaffected(
         let mut rules = disks::rules(state, node).unwrap_or_default();
         rules.policy.skip.extend(protection::shared_disks(state, node));
         let mut fates = plan(&survey, &rules, &Work::default()).fates.into_iter();
+        let local = survey.disks.iter().filter(|it| it.location == Location::Local);
+        let local: Vec<_> = local.map(|it| it.disk.clone()).collect();
         survey.disks.retain(|it| {
             let is_protected = fates.next().is_some_and(|it| it.fate == Fate::Protected);
-            is_protected || (it.bus != Bus::Md && !change.may_have_removed(&it.disk))
+            is_protected || (it.bus != Bus::Md && !change.may_have_removed(&it.disk, &local))
         });
         let mut missing = state.missing_disks(node.id).to_vec();
-        missing.retain(|it| !change.may_have_removed(it));
+        missing.retain(|it| !change.may_have_removed(it, &local));
         survey.is_outdated = true;
         Observation::Surveyed { survey, missing, fates: Vec::new() }
     })?;
