@@ -163,12 +163,13 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
         StepKind::InspectOutOfBand => inspection::out_of_band(context, job).await,
         StepKind::PrepareInstanceBoot => hardware::prepare_instance_boot(context, job).await,
         StepKind::TearDownCleaning => {
-            Box::pin(survey::after_cleaning(context, job, resume)).await?;
+            Box::pin(survey::before_power_off(context, job, resume)).await?;
             agent_task::sync(context, job, resume).await?;
             standby::keep_or_power_off(context, job).await
         }
         StepKind::TearDownInspection => standby::keep_or_power_off(context, job).await,
         StepKind::TearDownAgent | StepKind::TearDownService => {
+            survey::after_new_volumes(context, job, resume).await?;
             agent_task::sync(context, job, resume).await?;
             Box::pin(playbook::shut_down(context, job)).await?;
             hardware::power_off(context, job).await

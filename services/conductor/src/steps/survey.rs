@@ -31,9 +31,18 @@ pub(super) fn erases(node: &Node) -> bool {
     steps.any(|planned| matches!(planned.step, Step::EraseDevicesMetadata | Step::EraseDevices))
 }
 
-fn changes_volumes(node: &Node) -> bool {
+/// Whether a change of controller volumes has discarded the survey.
+fn has_changed_volumes(state: &State, node: &Node) -> bool {
     let mut steps = node.plan.iter().flat_map(|plan| &plan.steps);
-    steps.any(|it| it.step.interface() == "raid")
+    state.survey(node.id).is_none() && steps.any(|it| it.step.interface() == "raid")
+}
+
+/// Whether the agent has been booted since the last RAID step, which happens only for a later step
+/// of the agent. Otherwise its kernel may still show the old volumes.
+fn sees_new_volumes(node: &Node) -> bool {
+    let done = node.current_step().map(|(plan, index, _)| &plan.steps[..index]).unwrap_or_default();
+    let mut later = done.iter().rev().take_while(|it| it.step.interface() != "raid");
+    later.any(|it| it.step.waits_for_agent())
 }
 
 /// Reduces the known disks to those that a change of volumes has left as they were. The next
@@ -120,17 +129,29 @@ pub(super) async fn record_for_python_agent(
     })??)
 }
 
-/// Records the disks as a cleaning leaves them. One that has succeeded without a disk has done so
-/// with the operator's consent, so that disk is forgotten.
-pub(super) async fn after_cleaning(
+/// Records the volumes that a deployment or servicing has created, so that the next cleaning waits
+/// for them.
+pub(super) async fn after_new_volumes(
+    context: &Context,
+    job: &Job,
+    resume: bool,
+) -> Result<(), Failure> {
+    let is_needed = read(context, job, |state, node| {
+        state.feature_level() >= FeatureLevel::SURVEYS_DISKS && has_changed_volumes(state, node)
+    })?;
+    if is_needed { Box::pin(before_power_off(context, job, resume)).await } else { Ok(()) }
+}
+
+/// Records the disks as a plan leaves them. An erasure that has succeeded without a disk has done
+/// so with the operator's consent, so that disk is forgotten.
+pub(super) async fn before_power_off(
     context: &Context,
     job: &Job,
     resume: bool,
 ) -> Result<(), Failure> {
     let node = node_of(context, job)?;
-    // A change of controller volumes discards the survey. The kernel may still show the old ones.
-    let has_survey = read(context, job, |state, node| state.survey(node.id).is_some())?;
-    if resume || agent_task::follows_power_off(&node) || (!has_survey && changes_volumes(&node)) {
+    let is_stale = read(context, job, has_changed_volumes)? && !sees_new_volumes(&node);
+    if resume || agent_task::follows_power_off(&node) || is_stale {
         return Ok(());
     }
     let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;
@@ -147,7 +168,7 @@ pub(super) async fn after_cleaning(
     let mut missing = Vec::new();
     if !erases(&node) {
         missing = identity::missing(&read(context, job, known)?, &survey.plain_disks());
-    } else if let Some(rules) = rules {
+    } else if let Some(rules) = rules.filter(|_| job.step == Step::TearDownCleaning) {
         warn_of_uncleaned(context, job, &survey, &rules).await?;
     }
     observe(context, job, Observation::Surveyed { survey, missing, fates: Vec::new() }).await
