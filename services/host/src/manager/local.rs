@@ -1,5 +1,7 @@
 //! The upkeep of the host's own files, which needs no quorum.
 
+use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -78,8 +80,8 @@ impl Manager {
         if config.member_id != own.id {
             return Err(format!("member_id is not that of this host, {}", own.id));
         }
-        let empty = config.data_dir.filter(|it| it.is_absolute() && !it.join("member").exists());
-        empty.map_or(Ok(()), |it| Err(format!("data_dir {} holds no member's data", it.display())))
+        let Some(dir) = config.data_dir.filter(|it| it.is_absolute()) else { return Ok(()) };
+        lost_data(&dir).map_or(Ok(()), |it| Err(format!("data_dir {} {it}", dir.display())))
     }
 
     pub(super) fn report_keys(&self, files: &Snapshot) {
@@ -92,4 +94,17 @@ impl Manager {
             status.certificates_expire_at = plan::certificates::expiry(files).map(Into::into);
         });
     }
+}
+
+/// A running member keeps writing to its deleted files, and notices the loss only at its start.
+fn lost_data(data_dir: &Path) -> Option<&'static str> {
+    if !data_dir.join("member").exists() {
+        return Some("holds no member's data");
+    }
+    let lacks_log = match data_dir.join("log").read_dir() {
+        Ok(mut files) => files.next().is_none(),
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    };
+    (lacks_log && data_dir.join("log-end").exists())
+        .then_some("has lost its Raft log; take a backup before the member stops")
 }
