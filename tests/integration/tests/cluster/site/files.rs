@@ -161,3 +161,18 @@ async fn manager_program_reports_an_unusable_file_and_does_not_edit_it() {
     };
     bessemer_testkit::wait_for("the host's metrics", LIMIT, has_metrics).await.unwrap();
 }
+
+#[tokio::test]
+async fn init_ignores_a_strict_umask() {
+    let site = Site::of(0).await;
+    let script = format!("umask 077; exec \"$0\" init --address {} --dir h2", site.address(2));
+    let mut init = tokio::process::Command::new("sh");
+    init.args(["-c", &script]).arg(bessemer_testkit::binary("bessemer"));
+    init.current_dir(site.home.path()).env("BESSEMER_CONTEXTS_FILE", site.path("contexts2.toml"));
+    let output = init.output().await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    for name in ["", "etc", "etc/api.toml", "etc/ca.pem", "etc/secret-keys"] {
+        let mode = |host| fs::metadata(site.path(host).join(name)).unwrap().permissions();
+        assert_eq!(mode("h2"), mode("h1"), "{name}");
+    }
+}
