@@ -57,7 +57,10 @@ impl OpenDisk {
 
     /// Opens a disk that must not be changed, or cannot be.
     pub(crate) fn open_read_only(path: &Path) -> Result<Self, DiskError> {
-        Self::open_with(path, false)
+        let disk = Self::open_with(path, false)?;
+        // Its users read a few signatures, for which read-ahead would fetch hundreds of sectors.
+        rustix::fs::fadvise(&disk.buffered, 0, None, rustix::fs::Advice::Random).ok();
+        Ok(disk)
     }
 
     fn open_with(path: &Path, is_writable: bool) -> Result<Self, DiskError> {
