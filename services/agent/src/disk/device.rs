@@ -216,6 +216,9 @@ impl OpenDisk {
 
     /// The offset of the first non-zero byte in `range`.
     pub(crate) fn first_set_byte(&self, range: Range<u64>) -> Result<Option<u64>, DiskError> {
+        if self.is_hole(&range) {
+            return Ok(None);
+        }
         let mut buffer = AlignedBuffer::new(ZERO_WRITE_BYTES);
         let mut at = range.start;
         while at < range.end {
@@ -230,6 +233,20 @@ impl OpenDisk {
             at += length;
         }
         Ok(None)
+    }
+
+    /// Whether the disk is a regular file that stores nothing in `range`.
+    fn is_hole(&self, range: &Range<u64>) -> bool {
+        if self.is_block_device || range.end > self.size_bytes {
+            return false;
+        }
+        let end = self.start_bytes + range.end;
+        match rustix::fs::seek(&self.buffered, SeekFrom::Data(self.start_bytes + range.start)) {
+            Ok(data) => data >= end,
+            // This is also the result beyond the end of a file that has shrunk.
+            Err(Errno::NXIO) => self.buffered.metadata().is_ok_and(|it| it.len() >= end),
+            Err(_) => false,
+        }
     }
 
     /// Everything written so far survives a power cut once this returns.
@@ -298,6 +315,18 @@ mod tests {
         std::fs::write(file.path(), vec![0xa5; usize::try_from(length).unwrap()]).unwrap();
         let disk = OpenDisk::open(file.path()).unwrap();
         (file, disk)
+    }
+
+    #[test]
+    fn hole_ends_at_unflushed_data_and_at_the_end_of_the_file() {
+        let (file, disk) = dirty_disk(1 << 20);
+        disk.zero(0, 1 << 20).unwrap();
+        disk.write_at(&[1], 8192).unwrap();
+        assert_eq!(disk.first_set_byte(0..8192).unwrap(), None);
+        assert_eq!(disk.first_set_byte(0..8193).unwrap(), Some(8192));
+        assert_eq!(disk.part(4096..12_288).unwrap().first_set_byte(0..8192).unwrap(), Some(4096));
+        file.as_file().set_len(4096).unwrap();
+        assert!(disk.first_set_byte(0..8192).is_err());
     }
 
     #[test]
