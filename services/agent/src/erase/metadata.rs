@@ -169,9 +169,11 @@ fn plan(disk: &OpenDisk) -> Vec<Extent> {
 
 /// Where the metadata of a disk or partition may be.
 fn metadata_of(area: Extent) -> Vec<Extent> {
+    if area.size_bytes <= START_BYTES {
+        return vec![area];
+    }
     let start = Extent { offset_bytes: 0, size_bytes: START_BYTES };
-    let end_size = END_BYTES.min(area.size_bytes);
-    let end = Extent { offset_bytes: area.size_bytes - end_size, size_bytes: end_size };
+    let end = Extent { offset_bytes: area.size_bytes - END_BYTES, size_bytes: END_BYTES };
     let copies =
         COPIES_AT_BYTES.map(|offset_bytes| Extent { offset_bytes, size_bytes: COPY_BYTES });
     [end]
@@ -277,7 +279,7 @@ mod tests {
             let area = Extent { offset_bytes, size_bytes };
             metadata_of(area).iter().map(|e| (e.offset_bytes, e.end_bytes())).collect()
         };
-        assert_eq!(places(MIB, 100), [(MIB, MIB + 100), (MIB, MIB + 100)]);
+        assert_eq!(places(MIB, 100), [(MIB, MIB + 100)]);
         assert_eq!(
             places(0, 1 << 30),
             [
