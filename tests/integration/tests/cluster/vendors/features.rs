@@ -308,3 +308,19 @@ async fn import_replaces_a_login_only_with_one_that_the_bmc_accepts() {
     lab.site.succeeds(&import).await;
     lab.site.succeeds("node health n").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn volumes_are_kept_if_their_replacement_does_not_fit() {
+    let lab = lab_with(&[]).await;
+    let machine = machine(&lab);
+    machine.enroll("").await;
+    let apply = |gib: u32| {
+        let config = json!({"logical_disks": [{"size_gb": gib, "raid_level": "1"}]});
+        let args = json!({"raid_config": config, "delete_existing": true});
+        let steps = json!([{"interface": "raid", "step": "apply_configuration", "args": args}]);
+        format!("node clean n --plugin-steps {steps} --wait")
+    };
+    lab.site.succeeds(&apply(1)).await;
+    lab.site.fails(&apply(900_000), &["logical_disks[0]"]).await;
+    assert_eq!(machine.bmc(|bmc| bmc.volumes().len()), 1);
+}
