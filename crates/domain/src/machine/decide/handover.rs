@@ -75,7 +75,7 @@ pub(super) fn is_outsider(spec: &NodeSpec, project: &str) -> bool {
 }
 
 /// Keeps the keys that describe the machine, or the image of its new deployment.
-fn without_request(node: &Node) -> Option<Event> {
+pub(super) fn without_request(node: &Node) -> Option<Event> {
     let mut spec = NodeSpec::clone(&node.spec);
     let named = spec.instance_info.get("image_source").and_then(|it| it.as_str());
     let has_image = named.is_some() && named == node.deployment.as_ref().and_then(|it| it.source());

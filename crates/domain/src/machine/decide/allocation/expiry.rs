@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::{existing, released};
 use crate::machine::decide::decision::Decision;
-use crate::machine::decide::node::MACHINE_KEYS;
+use crate::machine::decide::handover;
 use crate::machine::{Event, SealedEvent, State, Subject};
 use crate::model::allocation::Expiry;
 use crate::model::ids::AllocationId;
-use crate::model::node::{Node, NodeSpec};
+use crate::model::node::Node;
 use crate::model::{Invalid, Timestamp};
 
 /// Renews all allocations or none. One whose node is deployed needs no renewal, and is skipped.
@@ -60,10 +60,7 @@ pub(super) fn without_request(state: &State, node: &Node) -> Option<Event> {
     if !holder.is_empty() && !["", holder].contains(&node.spec.lessee.as_str()) {
         return None;
     }
-    let mut spec = NodeSpec::clone(&node.spec);
-    spec.instance_info.retain(|key, _| MACHINE_KEYS.contains(&key.as_str()));
-    spec.instance_name.clear();
-    (spec != *node.spec).then(|| Event::NodeUpdated { name: node.name.clone(), spec: spec.into() })
+    handover::without_request(node)
 }
 
 /// Cancels the expiry for each node that `events` have given a deployment, by whichever order.
