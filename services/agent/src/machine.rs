@@ -311,7 +311,9 @@ impl Machine {
         } else {
             self.given_mac_addresses.iter().zip(0..).map(simulated).collect()
         };
-        inventory::of(disks, interfaces, &self.neighbours)
+        let platform =
+            if self.is_simulated() { inventory::shared_platform() } else { inventory::platform() };
+        inventory::of(platform, disks, interfaces, &self.neighbours)
     }
 }
 

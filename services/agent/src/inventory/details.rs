@@ -7,27 +7,27 @@ use bessemer_proto::v1::{InterfaceDetails, InventoryDetails, NetworkInterface};
 use super::system::dmi;
 use super::{Neighbours, attribute, by_path, link_name, topology};
 
-pub(super) fn read(
-    cpu_info: &str,
-    interfaces: &[NetworkInterface],
+pub(super) fn of_interface(
+    interface: &NetworkInterface,
     neighbours: &Neighbours,
-) -> InventoryDetails {
-    let interface = |interface: &NetworkInterface| {
-        let sysfs = Path::new("/sys/class/net").join(&interface.name);
-        let read = |name| attribute(&sysfs.join(name));
-        // The speed of a link that is down is -1.
-        InterfaceDetails {
-            name: interface.name.clone(),
-            vendor: read("device/vendor"),
-            product: read("device/device"),
-            speed_mbps: read("speed").parse().unwrap_or_default(),
-            driver: link_name(&sysfs.join("device/driver")),
-            pci_address: by_path::pci_addresses(&std::fs::canonicalize(&sysfs).unwrap_or_default())
-                .pop()
-                .unwrap_or_default(),
-            neighbour: neighbours.of(&interface.name),
-        }
-    };
+) -> InterfaceDetails {
+    let sysfs = Path::new("/sys/class/net").join(&interface.name);
+    let read = |name| attribute(&sysfs.join(name));
+    // The speed of a link that is down is -1.
+    InterfaceDetails {
+        name: interface.name.clone(),
+        vendor: read("device/vendor"),
+        product: read("device/device"),
+        speed_mbps: read("speed").parse().unwrap_or_default(),
+        driver: link_name(&sysfs.join("device/driver")),
+        pci_address: by_path::pci_addresses(&std::fs::canonicalize(&sysfs).unwrap_or_default())
+            .pop()
+            .unwrap_or_default(),
+        neighbour: neighbours.of(&interface.name),
+    }
+}
+
+pub(super) fn read(cpu_info: &str) -> InventoryDetails {
     let max_khz = attribute(Path::new("/sys/devices/system/cpu/cpu0/cpufreq/cpuinfo_max_freq"))
         .parse::<u32>();
     InventoryDetails {
@@ -37,7 +37,7 @@ pub(super) fn read(
         bios_date: dmi("bios_date"),
         cpu_flags: flags(cpu_info),
         cpu_mhz: max_khz.map_or_else(|_| current_mhz(cpu_info), |khz| khz / 1000),
-        interfaces: interfaces.iter().map(interface).collect(),
+        interfaces: Vec::new(),
         pci_devices: topology::pci_devices(Path::new("/sys/bus/pci/devices")),
         numa_nodes: topology::numa_nodes(Path::new("/sys/devices/system/node")),
         is_from_bmc: false,

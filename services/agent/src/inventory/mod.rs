@@ -16,6 +16,7 @@ mod system;
 mod topology;
 
 use std::path::Path;
+use std::sync::LazyLock;
 
 use bessemer_proto::v1::{Disk, Inventory, NetworkInterface};
 
@@ -28,21 +29,35 @@ pub(crate) use lldp::Neighbours;
 pub(crate) use partitions::partitions;
 pub(crate) use system::{serial_numbers, system_uuid};
 
-/// The inventory of this machine, with `disks` as its disks.
+/// Adds disks and interfaces to the result of [`platform`].
 pub(crate) fn of(
+    mut platform: Inventory,
     disks: Vec<Disk>,
     interfaces: Vec<NetworkInterface>,
     neighbours: &Neighbours,
 ) -> Inventory {
+    let details = interfaces.iter().map(|it| details::of_interface(it, neighbours));
+    platform.details.get_or_insert_default().interfaces = details.collect();
+    Inventory { disks, interfaces, ..platform }
+}
+
+/// The platform of a simulated machine. It is that of the host, whose process may run thousands.
+pub(crate) fn shared_platform() -> Inventory {
+    static PLATFORM: LazyLock<Inventory> = LazyLock::new(platform);
+    PLATFORM.clone()
+}
+
+/// The inventory of this machine, without disks and interfaces.
+pub(crate) fn platform() -> Inventory {
     let cpu_info = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     Inventory {
-        details: Some(details::read(&cpu_info, &interfaces, neighbours)),
+        details: Some(details::read(&cpu_info)),
         cpu_architecture: std::env::consts::ARCH.to_owned(),
         cpu_model: system::cpu_model(&cpu_info),
         cpu_count: system::cpu_count(),
         memory_bytes: system::memory_bytes(),
-        disks,
-        interfaces,
+        disks: Vec::new(),
+        interfaces: Vec::new(),
         system_vendor: system::dmi("sys_vendor"),
         system_product: system::dmi("product_name"),
         system_serial: system::dmi("product_serial"),
