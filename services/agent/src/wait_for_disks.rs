@@ -30,6 +30,9 @@ pub(crate) struct Awaited {
 impl Awaited {
     /// The first that the machine lacks, for a message.
     fn missing(&self, machine: &Machine) -> Option<String> {
+        if self.disks.is_empty() && self.root_device.is_empty() {
+            return None;
+        }
         let mut present = Survey::default();
         present.disks = machine.media();
         let missing = identity::missing(&self.disks, &present.plain_disks());

@@ -57,7 +57,9 @@ pub(crate) fn disk_at(path: &Path) -> FoundDisk {
         // Reported with no size; opening it will produce the error.
         return FoundDisk { path: path.to_owned(), disk: Disk { name, ..Disk::default() } };
     };
-    if let Some(sysfs) = sysfs_of(path) {
+    if !metadata.is_file()
+        && let Some(sysfs) = sysfs_of(path)
+    {
         let found = block_device(&sysfs);
         return FoundDisk { path: path.to_owned(), disk: Disk { name, ..found.disk } };
     }
