@@ -101,7 +101,7 @@ pub(crate) struct Session {
     number: u64,
     /// The connection's peer address, at which this conductor reaches the machine.
     pub(crate) address: Option<IpAddr>,
-    pub(crate) inventory: Inventory,
+    pub(crate) inventory: Arc<Inventory>,
     /// The steps that the agent's plug-ins offer.
     pub(crate) steps: Arc<[OfferedStep]>,
     /// Plug-ins that cannot be used, and why.
@@ -265,7 +265,7 @@ impl Sessions {
         let session = Session {
             number,
             address,
-            inventory,
+            inventory: Arc::new(inventory),
             steps: steps.collect(),
             plugin_faults: hello.plugin_faults.into(),
             boot_mode: hello.boot_mode.parse().ok(),

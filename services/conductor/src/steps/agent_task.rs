@@ -13,7 +13,7 @@ use bessemer_wire::plugin_secrets;
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, timeout};
 
-use super::context::{Context, bmc, node_of};
+use super::context::{Context, bmc, read};
 use super::job::{Failure, Job};
 use super::stall::Stall;
 use super::{boot_agent, protection};
@@ -96,7 +96,7 @@ pub(super) async fn follow(
 
 /// Flushes the disks before a power-off. If the machine is already off, a predecessor has done so.
 pub(super) async fn sync(context: &Context, job: &Job, resume: bool) -> Result<(), Failure> {
-    if follows_power_off(&node_of(context, job)?)
+    if read(context, job, |_, node| follows_power_off(node))?
         || (resume && was_powered_off(context, job).await?)
     {
         return Ok(());
@@ -154,7 +154,7 @@ async fn send(
     policy: &OnceCell<DiskPolicy>,
 ) -> Result<Option<Updates>, Failure> {
     if matches!(task, Task::WriteImage(_)) {
-        check_can_stage(&node_of(context, job)?, session)?;
+        read(context, job, |_, node| check_can_stage(node, session))??;
     }
     if let Task::EraseDevices(task) = &task {
         check_erase_level(task, session)?;

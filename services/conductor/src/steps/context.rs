@@ -69,6 +69,15 @@ pub(super) fn node_of(context: &Context, job: &Job) -> Result<Node, Failure> {
     read(context, job, State::with_root_disk)
 }
 
+/// [`node_of`] if the node exists and meets a condition, which saves most steps a copy of it.
+pub(super) fn node_if(
+    context: &Context,
+    job: &Job,
+    condition: impl FnOnce(&Node) -> bool,
+) -> Option<Node> {
+    read(context, job, |state, node| condition(node).then(|| state.with_root_disk(node))).ok()?
+}
+
 /// Reads the state, with the node as it is recorded.
 pub(super) fn read<T>(
     context: &Context,
@@ -83,7 +92,8 @@ pub(super) fn read<T>(
 }
 
 pub(super) fn begun_here(context: &Context, job: &Job) -> Option<Begun> {
-    begun(context.cluster.replica.state().node(job.node)?, context.cluster.now())
+    let now = context.cluster.now();
+    read(context, job, |_, node| begun(node, now)).ok()?
 }
 
 /// The BMC of the job's node, under the job's claim.

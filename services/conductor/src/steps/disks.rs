@@ -171,7 +171,7 @@ async fn find(
 ) -> Result<Found, Failure> {
     let has_cause = wanted.count > 0 || wanted.required.is_some() || wanted.waits_for_neighbours;
     if !session.can_wait_for_disks || !(session.surveys_disks || has_cause) {
-        let inventory = session.inventory.clone();
+        let inventory = Inventory::clone(&session.inventory);
         // Such an agent reports an array as one disk, or no inventory at all.
         let is_countable = inventory != Inventory::default() && node.raid.is_empty();
         let count = u32::try_from(inventory.disks.len()).ok().filter(|_| is_countable);

@@ -6,7 +6,7 @@ use bessemer_hardware::{BootDevice, HardwareError};
 use bessemer_runtime::chain;
 
 use super::boot_settings::{self, Booting};
-use super::context::{Context, bmc, node_of};
+use super::context::{Context, bmc, read};
 use super::job::{AttemptError, Failure, Job};
 use super::{checkpoint, next_boot, read_back};
 use crate::bmc::gate::Medium;
@@ -52,7 +52,7 @@ pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult
 /// Powers the machine off, unless it has `disable_power_off`, and ends its agent's session.
 pub(super) async fn stop_machine(context: &Context, job: &Job) -> Result<(), Failure> {
     let bmc = bmc(context, job)?;
-    let may_run = false_off::may_run(&node_of(context, job)?);
+    let may_run = read(context, job, |_, node| false_off::may_run(node))?;
     job.retry(|| Box::pin(stop::power_off(&bmc, &*context.agents, job.node, may_run))).await
 }
 

@@ -102,11 +102,12 @@ async fn write_task(
             Source::Raw(raw_source(context, job, &deployment.spec).await?)
         }
     };
-    let skip_boot_check = BootRequest::of(&node_of(context, job)?.spec)?.skips_check;
+    let node = node_of(context, job)?;
+    let skip_boot_check = BootRequest::of(&node.spec)?.skips_check;
     let is_relayed = matches!(source, Source::Pack(_)) && relay::is_enabled(context);
     Ok(WriteImageTask {
         check_only: false,
-        config_drive_bytes: config_drive::size_bytes(context, &node_of(context, job)?)?,
+        config_drive_bytes: config_drive::size_bytes(context, &node)?,
         relay: is_relayed.then(RelayOrder::default),
         needs_partition_table: !skip_boot_check && matches!(source, Source::Raw(_)),
         source: Some(source),
@@ -114,7 +115,7 @@ async fn write_task(
         partitions: deployment.spec.partitions.as_ref().map(partitions_to_proto),
         disk_policy: None,
         skip_boot_check,
-        stage: agent_task::stages(&node_of(context, job)?),
+        stage: agent_task::stages(&node),
     })
 }
 

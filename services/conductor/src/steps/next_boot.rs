@@ -6,7 +6,7 @@
 use bessemer_domain::model::node::BootRequest;
 use bessemer_hardware::BootDevice;
 
-use super::context::{Context, bmc, deploy_plan, node_of};
+use super::context::{Context, bmc, deploy_plan, node_of, read};
 use super::job::{AttemptError, Failure, Job};
 use super::{boot_settings, checkpoint, machine, read_back};
 use crate::bmc::gate::boot_mode_from_hardware;
@@ -20,7 +20,7 @@ pub(super) async fn before_start(
     job: &Job,
     device: BootDevice,
 ) -> Result<Vec<String>, Failure> {
-    if machine::is_simulated(&node_of(context, job)?) {
+    if read(context, job, |_, node| machine::is_simulated(node))? {
         return Ok(Vec::new());
     }
     let found = job.retry(|| Box::pin(differences(context, job, device))).await?;

@@ -5,15 +5,14 @@ use std::time::Duration;
 use bessemer_domain::Reason;
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::{
-    BootRequest, DeployInterface, ImageDownloadSource, Node, PlanKind, PlannedStep, Step,
-    StepStatus,
+    BootRequest, DeployInterface, ImageDownloadSource, Node, PlanKind, Step, StepStatus,
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::queries::readiness;
 use tokio::time::timeout;
 
 use super::context::observe;
-use super::context::{Context, bmc, deploy_plan, node_of, read};
+use super::context::{Context, bmc, deploy_plan, node_if, read};
 use super::job::{Failure, Job};
 use super::{image, machine, playbook, ramdisk, vacancy};
 use crate::http::boot_media::Boot;
@@ -31,13 +30,13 @@ impl From<Problem> for Failure {
 
 /// Checks the job's plan, if none of its steps has started.
 pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
-    let Ok(node) = node_of(context, job) else { return Ok(()) };
-    let is_first = |(_, index, step): (_, usize, &PlannedStep)| {
-        index == 0 && step.status == StepStatus::Pending
+    let is_first = |node: &Node| {
+        node.current_step()
+            .is_some_and(|(_, index, it)| index == 0 && it.status == StepStatus::Pending)
     };
-    if !node.current_step().is_some_and(is_first) {
+    let Some(node) = node_if(context, job, is_first) else {
         return Ok(());
-    }
+    };
     draw_url_secrets(context, job, &node).await?;
     if check_plan(context, job).is_err() && !machine::is_simulated(&node) {
         // The BMC may know a system UUID by which a node without ports can be identified.
@@ -143,14 +142,13 @@ async fn check_secure_boot(context: &Context, job: &Job, node: &Node) -> Result<
 /// Confirms the machine before the first step that touches it. That step may reuse an agent, and
 /// then sends no BMC request that the gate could refuse.
 pub(super) async fn check_machine(context: &Context, job: &Job) -> Result<(), Failure> {
-    let Ok(node) = node_of(context, job) else { return Ok(()) };
-    let is_first_touch = node.current_step().is_some_and(|(plan, index, planned)| {
-        planned.status == StepStatus::Pending
-            && plan.steps.iter().position(|it| it.step.touches_machine()) == Some(index)
-    });
-    if !is_first_touch {
-        return Ok(());
-    }
+    let is_first_touch = |node: &Node| {
+        node.current_step().is_some_and(|(plan, index, planned)| {
+            planned.status == StepStatus::Pending
+                && plan.steps.iter().position(|it| it.step.touches_machine()) == Some(index)
+        })
+    };
+    let Some(node) = node_if(context, job, is_first_touch) else { return Ok(()) };
     let bmc = bmc(context, job)?;
     let confirmed = async {
         job.retry(|| bmc.confirm()).await?;

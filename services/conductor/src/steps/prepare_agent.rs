@@ -3,7 +3,7 @@
 use bessemer_domain::model::node::{BootChangeCause, MachineFact, Step, StepResult};
 
 use super::boot_agent::{RETURN_LIMIT, booted, connected};
-use super::context::{Context, bmc, node_of};
+use super::context::{Context, bmc, node_of, read};
 use super::job::{AttemptError, Failure, Job};
 use super::{
     before_erase, boot_check, boot_settings, checkpoint, disks, machine, plugin, standby, vacancy,
@@ -13,7 +13,7 @@ use crate::bmc::identity::BmcError;
 /// Boots the agent, unless one is on standby or reconnects after a takeover. Fails before anything
 /// is written if the agent lacks a step of the plan.
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
-    let session = if node_of(context, job)?.has_standby_agent() {
+    let session = if read(context, job, |_, node| node.has_standby_agent())? {
         match standby::reuse(context, job).await? {
             Some(session) => session,
             None => booted(context, job).await?,

@@ -21,19 +21,25 @@ use crate::agent::sessions::Session;
 /// Runs before the writing step is reported as started, so a failure is known to have written
 /// nothing.
 pub(super) async fn confirm(context: &Context, job: &Job) -> Result<(), Failure> {
+    use Step::{ExecuteBootcInstall, Plugin, RunPlaybook, TearDownAgent, WriteImage};
+    if !matches!(
+        job.step,
+        WriteImage | ExecuteBootcInstall | RunPlaybook | Plugin(_) | TearDownAgent
+    ) {
+        return Ok(());
+    }
     let node = node_of(context, job)?;
     // A playbook has its own default.
     let is_hinted = node.deployment.as_ref().is_some_and(|it| !it.spec.root_device.is_empty());
-    let writes = matches!(job.step, Step::WriteImage | Step::ExecuteBootcInstall)
-        || (job.step == Step::RunPlaybook && is_hinted);
+    let writes = matches!(job.step, WriteImage | ExecuteBootcInstall)
+        || (job.step == RunPlaybook && is_hinted);
     let is_pending = node.current_step().is_some_and(|(.., it)| it.status == StepStatus::Pending);
     let is_custom = node.deployment.as_ref().map(|it| it.spec.deploy_interface)
         == Some(DeployInterface::CustomAgent);
-    if is_custom && is_hinted && is_pending && job.step == Step::TearDownAgent {
+    if is_custom && is_hinted && is_pending && job.step == TearDownAgent {
         return Box::pin(record_after_plugins(context, job, &node)).await;
     }
-    let may_mistake =
-        matches!(job.step, Step::Plugin(_)) && read(context, job, lacks_root_without_id)?;
+    let may_mistake = matches!(job.step, Plugin(_)) && read(context, job, lacks_root_without_id)?;
     if !(writes || may_mistake) || !is_pending {
         return Ok(());
     }

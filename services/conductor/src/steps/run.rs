@@ -7,7 +7,7 @@ use bessemer_image::permit::masked;
 use bessemer_runtime::trace::{self};
 use tracing::Instrument;
 
-use super::context::{Context, begun_here, node_of};
+use super::context::{Context, begun_here, node_of, read};
 use super::image_request::with_login_explained;
 use super::job::{Failure, Job};
 use super::{
@@ -48,7 +48,7 @@ async fn run_and_report(context: &Context, job: &Job) {
         if resume { "resumed" } else { "started" },
         context.cluster.own.id
     ));
-    if node_of(context, job).is_ok_and(|node| node.agent.is_some()) {
+    if read(context, job, |_, node| node.agent.is_some()).unwrap_or(false) {
         context.consoles.record(job.node);
     }
     let outcome =
