@@ -162,7 +162,7 @@ fn other_parts(
         wanted.config_drive.as_ref().is_none_or(|wanted| same(wanted, &drive))
     };
 
-    // `preserve` is a wish for one rebuild, and no property of the disk.
+    // `preserve` applies to one rebuild, and is not a property of the disk.
     let partitions = |spec: &DeploymentSpec| {
         let mut layout = spec.partitions.clone()?;
         layout.ephemeral.iter_mut().for_each(|it| it.preserve = false);

@@ -5,7 +5,6 @@
 //! and does not boot.
 
 mod blob;
-mod crew;
 mod decoded;
 mod fetch;
 mod moved;
@@ -22,6 +21,7 @@ mod supply;
 mod target;
 mod view;
 mod work;
+mod writer_pool;
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -11,7 +11,6 @@ use bessemer_image::pack::{
 };
 use bessemer_image::permit::masked;
 
-use super::crew::{Job, Outcome, WriterPool};
 use super::fetch::{Arrived, Fetch};
 use super::moved::{self, Moved};
 use super::plan::{self, ChunkSet};
@@ -21,6 +20,7 @@ use super::slots::{Slot, Slots};
 use super::source::{MISSING_PACK_PATIENCE, Sources};
 use super::supply::Supply;
 use super::work::PIECE_CHUNKS;
+use super::writer_pool::{Job, Outcome, WriterPool};
 use tokio::sync::watch;
 
 use crate::disk::{AlignedBuffer, OpenDisk};

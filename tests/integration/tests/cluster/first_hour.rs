@@ -178,10 +178,10 @@ async fn a_local_image_is_uploaded_and_the_deployment_ends_when_the_system_repor
     let cluster = cluster(true).await;
     let node = cluster.enrol("m", LARGE_DISK_BYTES).await.unwrap();
     // Outside the cache's `file_roots`.
-    let desk = tempfile::tempdir().unwrap();
-    fs::copy(&IMAGE.qcow2, desk.path().join("os.qcow2")).unwrap();
-    fs::write(desk.path().join("id.pub"), format!("\u{feff}{KEY}\r\n")).unwrap();
-    let run = |line: &str| command(&cluster, desk.path(), line).output();
+    let workstation = tempfile::tempdir().unwrap();
+    fs::copy(&IMAGE.qcow2, workstation.path().join("os.qcow2")).unwrap();
+    fs::write(workstation.path().join("id.pub"), format!("\u{feff}{KEY}\r\n")).unwrap();
+    let run = |line: &str| command(&cluster, workstation.path(), line).output();
     assert!(run("node manage m --wait").await.unwrap().status.success());
     let deploy = "node deploy m --image os.qcow2 --ssh-key id.pub --wait-for-boot";
     let refused = said(&run(deploy).await.unwrap());
@@ -249,7 +249,7 @@ async fn a_local_image_is_uploaded_and_the_deployment_ends_when_the_system_repor
         format!("{}/../../docs/examples/subscribe.py", env!("CARGO_MANIFEST_DIR")),
         cluster.nats.as_ref().unwrap().url(),
     ];
-    let subscriber = Process::start("subscriber", &python, &arguments, desk.path()).unwrap();
+    let subscriber = Process::start("subscriber", &python, &arguments, workstation.path()).unwrap();
     wait_for("the subscriber's line", LIMIT, async || {
         let words = subscriber.last_words();
         words.contains("m: TIMED_OUT: gave up on deploy.wait_for_boot").then_some(()).ok_or(words)
@@ -261,7 +261,7 @@ async fn a_local_image_is_uploaded_and_the_deployment_ends_when_the_system_repor
 #[tokio::test(flavor = "multi_thread")]
 async fn a_workbook_is_checked_whole_and_imported_once() {
     let cluster = cluster(false).await;
-    let desk = tempfile::tempdir().unwrap();
+    let workstation = tempfile::tempdir().unwrap();
     let script = r#"
 import openpyxl
 for name, more in ("good", []), ("bad", [["n3", "10.0.7.3", "root", "x", "5254.0000.0001"], ["n4", "10.0.7.4", "root", "x", "none"]]):
@@ -274,7 +274,7 @@ for name, more in ("good", []), ("bad", [["n3", "10.0.7.3", "root", "x", "5254.0
     sheet.merge_cells("F4:F5")
     book.save(name + ".xlsx")
 "#;
-    let directory = desk.path().to_owned();
+    let directory = workstation.path().to_owned();
     tokio::task::spawn_blocking(move || {
         let python = python(env!("CARGO_TARGET_TMPDIR").as_ref(), "openpyxl==3.1.5");
         run(std::process::Command::new(python).args(["-c", script]).current_dir(directory), "");
@@ -282,7 +282,7 @@ for name, more in ("good", []), ("bad", [["n3", "10.0.7.3", "root", "x", "5254.0
     .await
     .unwrap();
     let import = async |file: &str| {
-        command(&cluster, desk.path(), &format!("node import {file} --extra-column rack"))
+        command(&cluster, workstation.path(), &format!("node import {file} --extra-column rack"))
             .output()
             .await
             .unwrap()

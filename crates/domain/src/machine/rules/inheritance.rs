@@ -18,7 +18,7 @@ fn failed_step(node: &Node) -> Option<&Step> {
     steps.find(|it| matches!(it.status, StepStatus::Failed { .. })).map(|it| &it.step)
 }
 
-/// Keeps a failed request's wish to preserve the ephemeral partition, which the last intact
+/// Keeps a failed request's option to preserve the ephemeral partition, which the last intact
 /// deployment need not have had.
 fn preserve_as_attempted(basis: &Deployment, spec: &mut DeploymentSpec) {
     let old = basis.spec.partitions.as_ref().and_then(|it| it.ephemeral.as_ref());

@@ -12,7 +12,6 @@ fn own(world: &mut World, project: &str) -> Outcome {
     world.update(FieldChange::Owner(project.to_owned()))
 }
 
-/// Adds a node on which its owner `site` has deployed a system.
 fn set_medium(world: &mut World, url: Option<&str>) {
     let change = ManagementChange::VirtualMedia(url.map(str::to_owned));
     world.expect(CommandBody::SetManagement {
@@ -28,6 +27,7 @@ fn set_power(world: &mut World, target: PowerTarget) {
     world.settle();
 }
 
+/// Adds a node on which its owner `site` has deployed a system.
 fn add_owners_system(world: &mut World, number: u8, vlan: u16) {
     add_available(world, number, "", vlan);
     own(world, "site").unwrap();
