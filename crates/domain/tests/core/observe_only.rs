@@ -11,7 +11,7 @@ use bessemer_domain::{CommandBody, FeatureLevel, Outcome};
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::management::set_management;
+use crate::management::{attach, set_management};
 use crate::world::{World, deployment, node_id};
 
 fn key(value: impl Into<Value>) -> FieldChange {
@@ -110,6 +110,36 @@ fn forced_power_sync_only_records() {
     });
     assert_eq!(world.node().power.state, Some(PowerState::Off));
     assert_eq!(world.effect_of("c1", 1), None);
+}
+
+#[test]
+fn former_lessees_medium_is_ejected_only_after_the_takeover() {
+    let return_node = || FieldChange::Lessee(String::new());
+    for updates in
+        [vec![vec![key(true)], vec![return_node()]], vec![vec![key(true), return_node()]]]
+    {
+        let mut world = current(World::available());
+        world.update(FieldChange::Lessee("red".to_owned())).unwrap();
+        set_management(&mut world, attach()).unwrap();
+        world.settle();
+        for changes in updates {
+            world.expect(CommandBody::UpdateNode {
+                node: node_id(),
+                expected_version: None,
+                changes,
+            });
+        }
+        assert_eq!(world.effect_of("c1", 1), None);
+        assert!(world.state.awaits_cleaning_for_lessee(world.node()));
+
+        world.update(key(false)).unwrap();
+        assert!(world.node().management.virtual_media.is_some());
+        for verb in [ProvisionVerb::Manage, ProvisionVerb::Provide] {
+            world.verb(verb).unwrap();
+            world.settle();
+        }
+        assert_eq!(world.node().management.virtual_media, None);
+    }
 }
 
 #[test]

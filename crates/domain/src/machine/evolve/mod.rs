@@ -171,6 +171,11 @@ impl State {
     }
 
     fn fold_node(&mut self, id: NodeId, record: &EventRecord, hash: Option<EventHash>) {
+        let is_observe_only = if let Event::NodeUpdated { spec, .. } = &record.event {
+            self.is_observe_only(spec)
+        } else {
+            self.node(id).is_some_and(|node| self.is_observe_only(&node.spec))
+        };
         let Self { records, indexes, .. } = self;
         if let Event::NodeCreated { name, spec } = &record.event {
             let created = NodeRecord::new(id, name.clone(), Arc::clone(spec), record.at);
@@ -209,7 +214,7 @@ impl State {
         if matches!(record.event, Event::NodeTimesCorrected {}) {
             clock::correct_node(Arc::make_mut(&mut known.node), record.at);
         }
-        known.fold(&NodeChange { record, hash, level: self.feature_level });
+        known.fold(&NodeChange { record, hash, level: self.feature_level, is_observe_only });
         if let Some(old_uuid) = old_uuid {
             indexes.identify(id, old_uuid, known.node.system_uuid());
         }

@@ -28,7 +28,7 @@ pub(super) fn fold(
                 is_begun: false,
             });
             if boot_device.is_some() {
-                node.management.free_drive(at);
+                free_drive(node, change);
             }
         }
         Event::PowerBegun {} => node.power.request.iter_mut().for_each(|it| it.is_begun = true),
@@ -50,27 +50,35 @@ pub(super) fn fold(
             // A pending power-off stays, because the plan may end before it touches the machine.
             node.power.request.take_if(|request| request.target != PowerTarget::Off);
             if !matches!(plan.kind, PlanKind::Verify | PlanKind::Adopt) {
-                node.management.free_drive(at);
+                free_drive(node, change);
             }
         }
         // A medium ends with its project, because a node can become available without a plan.
         Event::NodeUpdated { spec, .. } if change.level >= FeatureLevel::ISOLATES_TENANTS => {
             let has_left = node.spec.departed(spec).next().is_some();
             if has_left && node.deployment.is_none() && node.management.has_medium() {
-                node.management.free_drive(at);
+                free_drive(node, change);
             }
         }
         // An earlier detach may have failed.
         Event::ProvisionStateChanged { to: ProvisionState::Available, .. }
             if tenancy.uncleaned.is_some() && node.management.has_medium() =>
         {
-            node.management.free_drive(at);
+            free_drive(node, change);
         }
         Event::HoldReleased { resume: false } if hold.is_some_and(|hold| hold.has_work) => {
             node.power.request = None;
             node.management.requests.clear();
         }
         _ => {}
+    }
+}
+
+/// The drive of an observed node may hold the other system's medium by now. It is freed by the
+/// first plan after the takeover.
+fn free_drive(node: &mut Node, change: &NodeChange<'_>) {
+    if !change.is_observe_only {
+        node.management.free_drive(change.at());
     }
 }
 

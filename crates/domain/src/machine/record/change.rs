@@ -12,6 +12,8 @@ pub(crate) struct NodeChange<'a> {
     /// `None` if the event is folded without its place in the hash chain.
     pub(crate) hash: Option<EventHash>,
     pub(crate) level: FeatureLevel,
+    /// Whether the node is `observe_only` once the event is folded.
+    pub(crate) is_observe_only: bool,
 }
 
 impl<'a> NodeChange<'a> {
