@@ -26,10 +26,10 @@ pub(super) fn is_manual(node: &Node) -> bool {
 
 /// Whether the machine is on, for a call that depends on it. An `Off` that the record contradicts
 /// is believed only if it lasts.
-pub(crate) async fn is_running(bmc: &dyn Bmc, node: Option<Node>) -> Result<bool, HardwareError> {
+pub(crate) async fn is_running(bmc: &dyn Bmc, node: Option<&Node>) -> Result<bool, HardwareError> {
     let mut is_on = bmc.is_on().await?;
     let is_in_doubt =
-        node.is_some_and(|node| may_run(&node) && !node.spec.is_fake() && !is_manual(&node));
+        node.is_some_and(|node| may_run(node) && !node.spec.is_fake() && !is_manual(node));
     let deadline = Instant::now() + FALSE_OFF_TIMEOUT;
     let mut backoff = retry::backoff();
     while !is_on && is_in_doubt && Instant::now() < deadline {

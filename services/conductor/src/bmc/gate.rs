@@ -97,8 +97,8 @@ impl Bmc<'_> {
         Self { is_starting: true, ..self }
     }
 
-    pub(super) fn node(&self) -> Option<Node> {
-        self.cluster.replica.look(|state| state.node(self.node).cloned())
+    pub(super) fn node(&self) -> Option<Arc<Node>> {
+        self.cluster.replica.look(|state| state.shared_node(self.node).cloned())
     }
 
     pub(super) fn may_start_agent(&self) -> bool {
@@ -259,7 +259,7 @@ impl Bmc<'_> {
 
     /// See [`false_off::is_running`].
     pub(crate) async fn is_running(&self) -> Result<bool, HardwareError> {
-        false_off::is_running(&*self.machine, self.node()).await
+        false_off::is_running(&*self.machine, self.node().as_deref()).await
     }
 
     pub(crate) async fn set_boot_device(&self, device: BootDevice) -> Result<(), BmcError> {

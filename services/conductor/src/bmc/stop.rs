@@ -31,7 +31,7 @@ pub(crate) async fn power_off(
     } else {
         bmc.power_off().await?;
     }
-    let is_cut = !bmc.stays_on() && !bmc.node().as_ref().is_some_and(is_manual);
+    let is_cut = !bmc.stays_on() && !bmc.node().as_deref().is_some_and(is_manual);
     if is_cut && agents.is_alive(node).await {
         return Err(BmcError::StillRunning);
     }

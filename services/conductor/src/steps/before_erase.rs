@@ -1,5 +1,7 @@
 //! Checks a deployment that follows a cleaning against what the cleaning's agent has found.
 
+use std::sync::Arc;
+
 use bessemer_domain::model::node::{DeploymentSpec, Disk, Inventory, PlannedStep, Step};
 use bessemer_domain::queries::{disks, readiness};
 use bessemer_proto::v1::FindRootDeviceTask;
@@ -16,7 +18,7 @@ pub(super) async fn check(
     session: &Session,
     inventory: &Inventory,
 ) -> Result<(), Failure> {
-    let mut node = node_of(context, job)?;
+    let mut node = Arc::unwrap_or_clone(node_of(context, job)?);
     node.inventory = Some(Box::new(inventory.clone()));
     let Some(pending) = node.pending_deployment() else { return Ok(()) };
     let spec = &pending.spec;

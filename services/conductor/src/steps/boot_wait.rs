@@ -35,7 +35,7 @@ pub(super) async fn allow_boot(
     work: Duration,
 ) -> Result<(), Failure> {
     let time = BootTime::of(context, job)?;
-    if needs_time(&node_of(context, job)?, time) {
+    if needs_time(&*node_of(context, job)?, time) {
         deadline::allow(context, job, time.first + work).await;
     }
     Ok(())
@@ -64,7 +64,7 @@ where
         let time = BootTime::of(context, job)?;
         let failures = job.failed_boots.load(Ordering::Relaxed);
         let retry = if failures == 0 { time.after(1) + MARGIN } else { Duration::ZERO };
-        if needs_time(&node_of(context, job)?, time) {
+        if needs_time(&*node_of(context, job)?, time) {
             deadline::allow(context, job, time.after(failures) + MARGIN + retry).await;
         }
         Box::pin(boot()).await?;
@@ -165,7 +165,7 @@ async fn until_stalled(context: &Context, job: &Job, limit: Duration) -> Result<
     // A BMC that restarts cannot show the progress that the machine makes meanwhile.
     while idle() < limit || (reading == Reading::Unreadable && idle() < limit + MARGIN) {
         let left = limit.checked_sub(idle()).unwrap_or(interval);
-        if needs_time(&node_of(context, job)?, BootTime::of(context, job)?) {
+        if needs_time(&*node_of(context, job)?, BootTime::of(context, job)?) {
             deadline::allow(context, job, left + MARGIN).await;
         }
         sleep(interval.min(left)).await;

@@ -65,8 +65,13 @@ pub(crate) struct Settings {
 }
 
 /// The node as it is now. Its root device hints select only the root disk, once that is chosen.
-pub(super) fn node_of(context: &Context, job: &Job) -> Result<Node, Failure> {
-    read(context, job, State::with_root_disk)
+pub(super) fn node_of(context: &Context, job: &Job) -> Result<Arc<Node>, Failure> {
+    read(context, job, with_root_disk)
+}
+
+fn with_root_disk(state: &State, node: &Node) -> Arc<Node> {
+    let unchanged = state.shared_node(node.id).filter(|_| state.root_disk(node).is_none());
+    unchanged.map_or_else(|| state.with_root_disk(node).into(), Arc::clone)
 }
 
 /// [`node_of`] if the node exists and meets a condition, which saves most steps a copy of it.
@@ -74,8 +79,8 @@ pub(super) fn node_if(
     context: &Context,
     job: &Job,
     condition: impl FnOnce(&Node) -> bool,
-) -> Option<Node> {
-    read(context, job, |state, node| condition(node).then(|| state.with_root_disk(node))).ok()?
+) -> Option<Arc<Node>> {
+    read(context, job, |state, node| condition(node).then(|| with_root_disk(state, node))).ok()?
 }
 
 /// Reads the state, with the node as it is recorded.
@@ -107,7 +112,7 @@ pub(super) fn try_bmc<'a>(context: &'a Context, job: &Job) -> Result<Bmc<'a>, Ha
 }
 
 pub(super) fn deployment_of(context: &Context, job: &Job) -> Result<Deployment, Failure> {
-    node_of(context, job)?.deployment.map(|deployment| *deployment).ok_or_else(|| {
+    node_of(context, job)?.deployment.as_deref().cloned().ok_or_else(|| {
         Failure::new(Reason::DeploymentMissing, format!("node {} holds no deployment", job.node))
     })
 }

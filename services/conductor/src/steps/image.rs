@@ -56,7 +56,7 @@ impl From<PrepareError> for AttemptError {
 
 pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let deployment = deployment_of(context, job)?;
-    let request = prepare_request(context, &node_of(context, job)?, image_of(&deployment.spec)?)?;
+    let request = prepare_request(context, &*node_of(context, job)?, image_of(&deployment.spec)?)?;
     let note = |progress| note_progress(context, job, progress);
     let prepare = job.retry(async || context.images.prepare(job.trace, &request, &note).await);
     let image = standby::boot_during(context, job, prepare).await?;
@@ -258,7 +258,7 @@ async fn pack_source(
         return Err(AttemptError::Permanent(Failure::new(Reason::ImageNotPrepared, message)));
     }
     let mut request =
-        prepare_request(context, &node_of(context, job)?, image_of(&deployment.spec)?)?;
+        prepare_request(context, &*node_of(context, job)?, image_of(&deployment.spec)?)?;
     request.digest_optional &= !needs_digest;
     // Otherwise the node shows the agent's progress.
     let note = |progress| {
@@ -303,7 +303,7 @@ pub(super) async fn raw_source(
             image: Some(given),
             read_checksum_file: true,
             temporary_url,
-            access: source_access(context, &node_of(context, job)?),
+            access: source_access(context, &*node_of(context, job)?),
             ..Default::default()
         };
         let described = job.retry(async || context.images.describe_source(&request).await).await?;

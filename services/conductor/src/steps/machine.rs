@@ -39,9 +39,9 @@ pub(super) async fn observe(context: &Context, job: &Job) -> Result<Option<Syste
     // The gate judges a missing identity for each call of a plan that changes the machine.
     if likeness != Likeness::Unknown || !node.plan.as_ref().is_some_and(Plan::touches_machine) {
         job.retry(|| compare(&context.cluster, job.node, job.epoch, seen.clone())).await?;
-        let recorded = node_of(context, job)?.machine.identity;
+        let recorded = &node_of(context, job)?.machine.identity;
         let identity =
-            context.cluster.replica.look(|state| state.completed_identity(&recorded, seen));
+            context.cluster.replica.look(|state| state.completed_identity(recorded, seen));
         facts.push(MachineFact::Identity(identity));
     }
     facts.extend(
@@ -101,8 +101,8 @@ pub(super) async fn record(
     job: &Job,
     mut facts: Vec<MachineFact>,
 ) -> Result<(), Failure> {
-    let machine = node_of(context, job)?.machine;
-    facts.retain(|fact| fact.is_new_to(&machine));
+    let node = node_of(context, job)?;
+    facts.retain(|fact| fact.is_new_to(&node.machine));
     if facts.is_empty() || !can_record(context) {
         return Ok(());
     }

@@ -28,7 +28,7 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
     let result =
         if change.is_live { StepResult::Done } else { hardware::power_off(context, job).await? };
     carry_out(context, job, &change, resume).await?;
-    let spec = node_of(context, job)?.spec;
+    let spec = &node_of(context, job)?.spec;
     if !spec.verifies_bindings() && !change.target.bindings.is_empty() {
         read_back::not_verified(context, job, "the switch ports cannot be read back").await?;
     }

@@ -14,7 +14,7 @@ use super::job::{Failure, Job};
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
     let node = node_of(context, job)?;
     let network_changes = node.spec.separates_tenants();
-    let password_hash = node.rescue_password_hash.ok_or_else(|| {
+    let password_hash = node.rescue_password_hash.clone().ok_or_else(|| {
         Failure::new(
             Reason::RescuePasswordMissing,
             format!("node {} has no rescue password", job.node),

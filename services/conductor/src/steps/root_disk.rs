@@ -171,7 +171,7 @@ pub(super) async fn check_write(
     job: &Job,
     session: &Session,
 ) -> Result<(), Failure> {
-    let Some(plan) = deploy_plan(&node_of(context, job)?).filter(|_| session.surveys_disks) else {
+    let Some(plan) = deploy_plan(&*node_of(context, job)?).filter(|_| session.surveys_disks) else {
         return Ok(());
     };
     let has = |step: Step| plan.steps.iter().any(|planned| planned.step == step);

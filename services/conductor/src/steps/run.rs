@@ -87,7 +87,7 @@ async fn finish(context: &Context, job: &Job, last: StepReport) {
 
 fn timed_out(context: &Context, job: &Job) -> StepReport {
     let limit = (job.step.limit() + job.deadline.extension()).as_secs();
-    let conflict = node_of(context, job).ok().and_then(|node| node.machine.lookup_conflict);
+    let conflict = node_of(context, job).ok().and_then(|node| node.machine.lookup_conflict.clone());
     let because = conflict
         .or_else(|| job.last_error())
         .map_or_else(String::new, |last_error| format!("; last: {last_error}"));

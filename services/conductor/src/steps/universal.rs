@@ -55,7 +55,7 @@ pub(super) async fn wait(
 ) -> Result<StepResult, Failure> {
     match step.wait_seconds() {
         Some(seconds) => {
-            let until = began_at(context, &node_of(context, job)?) + Duration::from_secs(seconds);
+            let until = began_at(context, &*node_of(context, job)?) + Duration::from_secs(seconds);
             let left = until.since(context.cluster.now());
             tokio::time::sleep(left.min(Duration::from_secs(seconds))).await;
         }

@@ -23,7 +23,7 @@ fn refusal(finding: &str) -> Failure {
 
 /// Before the first step that touches the machine.
 pub(super) async fn check_power(context: &Context, job: &Job) -> Result<(), Failure> {
-    let plan = node_of(context, job)?.plan;
+    let plan = &node_of(context, job)?.plan;
     // An adoption only moves the ports of the system that runs.
     if !is_unverified(context, job) || plan.as_ref().is_some_and(|it| it.kind == PlanKind::Adopt) {
         return Ok(());

@@ -26,7 +26,7 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
     }
     machine::observe(context, job).await?;
     let mut firmware = None;
-    if node.plan.is_some_and(|plan| plan.kind == PlanKind::Verify) {
+    if node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Verify) {
         // The step succeeds without these, so they get only the time that it can spare.
         // A slow BMC gets more, so that it is described too.
         let slow = job.deadline.bmc_time() * SLOW_FACTOR;

@@ -24,6 +24,12 @@ impl State {
         self.records.get(&id).map(|record| &*record.node)
     }
 
+    /// Like [`Self::node`], for callers that keep the node longer than the state.
+    #[must_use]
+    pub fn shared_node(&self, id: NodeId) -> Option<&Arc<Node>> {
+        self.records.get(&id).map(|record| &record.node)
+    }
+
     /// A node by name.
     #[must_use]
     pub fn node_by_name(&self, name: &NodeName) -> Option<&Node> {
