@@ -97,7 +97,10 @@ fn change_network(run: &mut Run) {
         let mut vif = Vif::default();
         vif.id = format!("vif-{}", run.rng.u32(..6));
         let id = vif.id.clone();
-        if run.request(CommandBody::AttachVif { node: node.id, vif, physical_networks: vec![] }) {
+        // A VIF that has not left the system yet is still that project's.
+        let is_kept = node.deployment.is_some() && run.machines[run.slot].vifs.contains(&id);
+        let attach = CommandBody::AttachVif { node: node.id, vif, physical_networks: vec![] };
+        if run.request(attach) && !is_kept {
             run.oracle.isolation.iter_mut().for_each(|it| it.vif_attached(&id, &node));
         }
         return;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_domain::State;
+use bessemer_domain::machine::rules::tenancy::Inherited;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{Node, ProvisionState, Step, StepStatus};
 
@@ -43,10 +44,13 @@ impl Isolation {
         self.vif_projects.extend(attached);
     }
 
-    /// An adoption gives the disks to the node's tenant.
+    /// An adoption gives the disks to the node's tenant. If they were that project's already, its
+    /// system may stay on the networks that it was given.
     pub(in crate::search) fn adopted(&mut self, node: &Node, is_after_restore: bool) {
         let Some(machine) = machine_of(node) else { return };
+        let earlier = self.occupants.remove(&machine).filter(|it| it.project == tenant(node));
         let occupant = Occupant {
+            networks: earlier.map(|it| it.networks).unwrap_or_default(),
             project: tenant(node).to_owned(),
             is_owner: node.spec.lessee.is_empty(),
             owner: node.spec.owner.clone(),
@@ -178,7 +182,8 @@ impl Isolation {
     }
 }
 
-/// Whether an operator has overwritten or adopted a former tenant's system for the present tenant.
+/// Whether an operator has overwritten or adopted a former tenant's system for the present tenant,
+/// or for the owner who hands it to that tenant.
 fn is_replaced(state: &State, node: &Node, occupant: &Occupant) -> bool {
     let Some((deployment, plan)) = node.deployment.as_ref().zip(node.plan.as_ref()) else {
         return false;
@@ -190,7 +195,7 @@ fn is_replaced(state: &State, node: &Node, occupant: &Occupant) -> bool {
     (is_written || node.provision.state == ProvisionState::Adopting)
         && occupant.project != tenant(node)
         && occupant.deployment != Some(deployment.id)
-        && state.inherited(node).is_none()
+        && state.inherited(node) != Some(Inherited::FromLessee)
 }
 
 fn tenant(node: &Node) -> &str {
