@@ -6,7 +6,7 @@ use bessemer_domain::model::node::{PowerState, ProvisionState, Step};
 use bessemer_domain::model::port::PortChange;
 
 use super::{
-    active, add_available, applied, attachment, edit_port, lease, run, run_deploy, set_vlan,
+    active, add_available, applied, attachment, edit_port, lease, run, run_deploy, set, set_vlan,
 };
 use crate::handovers::with_key;
 use crate::occupants::{release, restore};
@@ -87,4 +87,24 @@ fn adoption_after_restore_keeps_power_of_node_backed_up_as_idle() {
     world.begin(Step::VerifyPower);
     assert_eq!(world.node().power.state, Some(PowerState::On));
     assert!(applied(&world).starts_with("tenant"));
+}
+
+#[test]
+fn vlan_that_changed_hands_after_the_backup_is_adopted_as_the_error_says() {
+    const SHARED: &str = "ironic_networking.shared_vlans";
+    for mut world in [idling(), active()] {
+        let node = world.subject;
+        restore(&mut world);
+        release(&mut world, &[node], false);
+        lease(&mut world, "blue");
+        run(&mut world, adopt());
+        let error = world.node().last_error.as_deref().unwrap();
+        assert!(error.contains(SHARED), "{error}");
+
+        set(&mut world, &[(SHARED, "100")]);
+        run(&mut world, adopt());
+        set(&mut world, &[(SHARED, "300")]);
+        assert_eq!(world.node().provision.state, ProvisionState::Active);
+        assert!(applied(&world).ends_with("=100") && attachment(&world).failure.is_none());
+    }
 }

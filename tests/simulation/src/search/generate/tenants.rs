@@ -8,6 +8,8 @@ use bessemer_domain::model::node::{
     RequestedStep,
 };
 use bessemer_domain::model::port::PortChange;
+use bessemer_domain::model::site::SiteCommand;
+use bessemer_domain::model::site::settings::SHARED_VLANS;
 use bessemer_domain::queries::access::{check_change, check_console};
 use serde_json::json;
 
@@ -225,7 +227,8 @@ fn adopt_after_restore(run: &mut Run) {
     run.restore();
     run.request(command(run, ProvisionVerb::Manage));
     let spec = DeploymentSpec { deploy_interface: DeployInterface::Noop, ..plain_deployment() };
-    run.request(command(run, ProvisionVerb::Adopt(Box::new(spec))));
+    let adopt = command(run, ProvisionVerb::Adopt(Box::new(spec)));
+    run.request(adopt.clone());
     let machine = &mut run.machines[run.slot];
     machine.vlans = [vlan; PORTS];
     machine.boot_system();
@@ -235,6 +238,18 @@ fn adopt_after_restore(run: &mut Run) {
         isolation.follow(&run.state);
     }
     run.finish();
+    let error = run.node().and_then(|it| it.last_error.clone());
+    if error.is_some_and(|it| it.contains("before the restore")) {
+        share_vlan(run, Some(vlan));
+        run.request(adopt);
+        run.finish();
+        share_vlan(run, None);
+    }
     let nodes = run.state.nodes().map(|it| it.id).collect();
     run.request(CommandBody::ReleaseHolds { nodes, resume: false, keep_available: true });
+}
+
+fn share_vlan(run: &mut Run, vlan: Option<u16>) {
+    let values = [(SHARED_VLANS.name.to_owned(), vlan.map(|it| it.to_string()))].into();
+    run.request(CommandBody::ChangeSite { changes: vec![SiteCommand::Set { values }] });
 }

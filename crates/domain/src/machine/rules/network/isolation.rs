@@ -254,7 +254,10 @@ pub(super) fn check_target(state: &State, node: &Node, target: &Placement) -> Re
 pub(super) fn left_over(state: &State, node: &Node, mut problem: Problem) -> Problem {
     let is_replacing =
         node.deployment.is_some() && state.parts(node.id).tenancy.uncleaned.is_some();
+    let corrects_backup =
+        node.provision.state == ProvisionState::Adopting && state.attachment(node.id).is_stale;
     if state.feature_level >= FeatureLevel::ISOLATES_TENANTS
+        && !corrects_backup
         && (is_replacing || state.former_user(node).is_some())
     {
         "the node has an earlier tenant's system and networks; undeploy it first, or give the \

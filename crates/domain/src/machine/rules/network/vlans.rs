@@ -128,7 +128,16 @@ pub(super) fn check_not_left_over(state: &State, node: &Node) -> Result<(), Prob
         if last.ports.get(&address) == Some(&setting)
             && let Some(vlan) = setting.vlans().find(|vlan| !shared.contains(vlan))
         {
-            let message = format!("port {address} has VLAN {vlan}, {USED_BEFORE}");
+            // After a restore, no edit of a port is recorded until the ports have moved.
+            let message = if state.attachment(node.id).is_stale || state.is_held(node.id) {
+                format!(
+                    "port {address} has VLAN {vlan}, which an earlier tenant used before the \
+                     restore; an operator must give another VLAN or, if this one is the present \
+                     tenant's, add it to {SHARED_VLANS} until the node is active"
+                )
+            } else {
+                format!("port {address} has VLAN {vlan}, {USED_BEFORE}")
+            };
             return Err(Problem { reason: Reason::NetworkOfAnother, message });
         }
     }
