@@ -47,6 +47,15 @@ pub fn check_change(
         check_cleaned(project, state, node)?;
     }
     check_relation(name, state, node, body)?;
+    // This adoption trusts its caller that a system has replaced the agent since the backup.
+    if matches!(body.order(), CommandBody::Provision { verb: ProvisionVerb::Adopt(_), .. })
+        && state.attachment(node.id).is_stale
+        && state.may_run_agent(node)
+    {
+        let reason = "it may still run the agent from before a restore; power it off first, or \
+                      ask an operator to adopt it";
+        return Err(denied(project, "adopt", node, reason));
+    }
     grants::check_order(name, state, node, body)
 }
 

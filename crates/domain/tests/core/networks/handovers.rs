@@ -1,12 +1,15 @@
 //! The VLANs of a node whose lessee changes, including between a backup and its restore.
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::tenancy::Inherited;
-use bessemer_domain::model::node::{PowerState, ProvisionState, Step};
+use bessemer_domain::model::node::{PowerState, PowerTarget, ProvisionState, Step};
 use bessemer_domain::model::port::PortChange;
+use bessemer_domain::queries::access::check_change;
 
 use super::{
-    active, add_available, applied, attachment, edit_port, lease, run, run_deploy, set, set_vlan,
+    active, add_available, applied, attachment, edit_port, lease, power, run, run_deploy, set,
+    set_vlan,
 };
 use crate::handovers::with_key;
 use crate::occupants::{release, restore};
@@ -107,4 +110,19 @@ fn vlan_that_changed_hands_after_the_backup_is_adopted_as_the_error_says() {
         assert_eq!(world.node().provision.state, ProvisionState::Active);
         assert!(applied(&world).ends_with("=100") && attachment(&world).failure.is_none());
     }
+}
+
+#[test]
+fn project_cannot_take_a_restored_idle_agent_to_its_network() {
+    let mut world = idling();
+    let node = world.subject;
+    restore(&mut world);
+    release(&mut world, &[node], false);
+    let body = CommandBody::Provision { node, expected_version: None, verb: adopt() };
+    let refusal = check_change(Some("red"), &world.state, node, &body).unwrap_err();
+    assert!(format!("{refusal:?}").contains("power it off first"), "{refusal:?}");
+
+    power(&mut world, PowerTarget::Off);
+    world.settle();
+    check_change(Some("red"), &world.state, node, &body).unwrap();
 }
