@@ -24,11 +24,12 @@ pub(super) fn fold(attachment: &mut Attachment, node: &Node, change: &NodeChange
         Event::VifAttached { vif } => attachment.vifs.push(vif.clone()),
         Event::VifDetached { id } => attachment.vifs.retain(|vif| vif.id != *id),
         // The adopted system has the networks that the node names, so a move can record them.
+        // An observed node is adopted without a move, and one from the backup must not resume.
         Event::ProvisionStateChanged {
             from: ProvisionState::Adopting,
             to: ProvisionState::Active,
             ..
-        } if isolates => attachment.is_stale = false,
+        } if isolates => attachment.is_stale &= attachment.pending.is_some(),
         // The VIFs that a tenant was handed stay that tenant's.
         Event::NodeUpdated { spec, .. }
             if isolates && (&spec.owner, &spec.lessee) != (&node.spec.owner, &node.spec.lessee) =>

@@ -3,7 +3,7 @@
 use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::tenancy::Inherited;
-use bessemer_domain::model::node::{PowerState, PowerTarget, ProvisionState, Step};
+use bessemer_domain::model::node::{FieldChange, PowerState, PowerTarget, ProvisionState, Step};
 use bessemer_domain::model::port::PortChange;
 use bessemer_domain::queries::access::check_change;
 
@@ -125,4 +125,18 @@ fn project_cannot_take_a_restored_idle_agent_to_its_network() {
     power(&mut world, PowerTarget::Off);
     world.settle();
     check_change(Some("red"), &world.state, node, &body).unwrap();
+}
+
+#[test]
+fn adoption_of_an_observed_node_resumes_no_move_from_the_backup() {
+    let mut world = active();
+    let node = world.subject;
+    set_vlan(&mut world, 101).unwrap();
+    restore(&mut world);
+    release(&mut world, &[node], false);
+    world.update(FieldChange::DriverInfoKey("observe_only".into(), Some(true.into()))).unwrap();
+    run(&mut world, adopt());
+    assert_eq!(world.node().provision.state, ProvisionState::Active);
+    assert!(applied(&world).ends_with("=100"), "{}", applied(&world));
+    assert_eq!(world.effect_of("c1", 1), None);
 }
