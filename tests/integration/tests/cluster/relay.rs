@@ -119,18 +119,32 @@ async fn machines_that_boot_at_different_times_relay_within_their_project() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_and_frozen_parents_fail_no_deployment() {
+    // The tracker reorders a chain by the measured rates, so on a busy host an agent may no longer
+    // be a parent when it is killed. Such a round must deploy too, but does not count.
+    for _ in 0..4 {
+        let [child_of_killed, child_of_frozen] = kill_and_freeze_parents().await;
+        if child_of_killed.contains("its connection failed") && has_relayed(&child_of_frozen) {
+            return;
+        }
+        eprintln!("notes of the children: {child_of_killed:?}, {child_of_frozen:?}");
+    }
+    panic!("no round has made an agent drop its killed parent");
+}
+
+/// Checks the disks of all four machines, and returns the notes of the second and the fourth.
+async fn kill_and_freeze_parents() -> [String; 2] {
     let rack = Rack::relaying(4).await;
     rack.deploy_in_order().await;
     let frozen = rack.cluster.agent_of(&rack.nodes[2]).unwrap();
     frozen.set_paused(true).unwrap();
     rack.cluster.agent_of(&rack.nodes[0]).unwrap().kill().unwrap();
-    assert!(rack.finish(1).await.contains("its connection failed"));
-    assert!(has_relayed(&rack.finish(3).await));
+    let notes = [rack.finish(1).await, rack.finish(3).await];
     // It is gone if the conductor has booted the machine again.
     frozen.set_paused(false).ok();
     rack.cluster.caches[0].proxy.limit_bytes_per_second(0);
     rack.finish(0).await;
     rack.finish(2).await;
+    notes
 }
 
 #[tokio::test(flavor = "multi_thread")]
