@@ -422,8 +422,12 @@ fn retry_after_another_change_of_lessee_stays_with_the_user_of_its_config_drive(
 }
 
 #[test]
-fn inspection_does_not_stand_for_an_unfinished_cleaning() {
-    for (verb, is_closed) in [(ProvisionVerb::Inspect, true), (ProvisionVerb::Provide, false)] {
+fn only_provide_completes_an_unfinished_cleaning() {
+    for (verb, is_closed) in [
+        (ProvisionVerb::Inspect, true),
+        (ProvisionVerb::Clean(vec![Step::EraseDevicesMetadata]), true),
+        (ProvisionVerb::Provide, false),
+    ] {
         let mut world = deploying_for("");
         world.settle();
         world.verb(ProvisionVerb::Undeploy).unwrap();
@@ -454,5 +458,23 @@ fn request_of_an_incomplete_handover_ends_with_its_lease() {
         lease(&mut world, "");
         lease(&mut world, "blue");
         assert_eq!(world.node().spec.instance_info, own);
+    }
+}
+
+#[test]
+fn lessee_waits_for_a_cleaning_that_was_ordered_before_its_lease() {
+    let mut undeploying = deploying_for("");
+    undeploying.settle();
+    undeploying.verb(ProvisionVerb::Undeploy).unwrap();
+    let mut owned = World::available().upgraded();
+    owned.update(FieldChange::Owner("site".to_owned())).unwrap();
+    owned.verb(ProvisionVerb::Manage).unwrap();
+    owned.verb(ProvisionVerb::Provide).unwrap();
+    for mut world in [undeploying, owned] {
+        lease(&mut world, "blue");
+        world.begin(Step::PrepareCleaning);
+        assert!(world.state.awaits_cleaning_for_lessee(world.node()));
+        world.settle();
+        assert!(!world.state.awaits_cleaning_for_lessee(world.node()));
     }
 }

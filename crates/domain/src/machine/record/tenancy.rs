@@ -58,8 +58,8 @@ pub(crate) struct Tenancy {
     /// that is otherwise not cleaned, because its deploy interface is `noop`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_unfinished_cleaning: bool,
-    /// From feature level 7, whether another plan has replaced the unfinished cleaning of a node
-    /// without a project.
+    /// From feature level 7, whether another plan has replaced an unfinished cleaning of data that
+    /// is recorded for no project.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_abandoned_cleaning: bool,
     /// From feature level 7, the keys of `instance_info` that were set for the lessee while the
@@ -107,8 +107,9 @@ impl Tenancy {
                 self.note_uncleaned(node.spec.lessee.clone(), isolates);
             }
             Event::PlanStarted { plan } if isolates => {
-                self.has_abandoned_cleaning |= is_routine(plan.kind)
-                    && node.spec.tenant().is_empty()
+                self.has_abandoned_cleaning |= (is_routine(plan.kind)
+                    || plan.kind == PlanKind::ManualClean)
+                    && (node.spec.tenant().is_empty() || self.uncleaned.is_none())
                     && is_cleaning_unfinished(node);
                 self.has_unfinished_cleaning |= plan.kind == PlanKind::Clean
                     && self.uncleaned.is_some()
@@ -150,6 +151,13 @@ impl Tenancy {
         }
     }
 
+    /// The user of the node's system, if the node has changed hands since it was deployed.
+    pub(crate) fn recorded_user(&self, node: &Node, previous: Option<&Deployment>) -> Option<&str> {
+        // Until a rebuild writes, the machine has the previous system.
+        let mut held = previous.into_iter().chain(node.deployment.as_deref());
+        held.find_map(|it| self.deployments.get(&it.id)).map(String::as_str)
+    }
+
     /// Records a change of the owner or the lessee.
     fn note_update(
         &mut self,
@@ -178,8 +186,13 @@ impl Tenancy {
         }
         // The cleaning may follow a system that was recorded for no project.
         let is_first_tenant = node.spec.tenant().is_empty() && !spec.tenant().is_empty();
-        let is_uncleaned = self.has_abandoned_cleaning || is_cleaning_unfinished(node);
-        if isolates && is_first_tenant && is_uncleaned {
+        let has_new_lessee = !["", &node.spec.lessee].contains(&spec.lessee.as_str());
+        let is_undeploying = [ProvisionState::Deleting, ProvisionState::Error]
+            .contains(&node.provision.state)
+            && self.recorded_user(node, previous) == Some("");
+        let is_uncleaned =
+            self.has_abandoned_cleaning || is_cleaning_unfinished(node) || is_undeploying;
+        if isolates && (is_first_tenant || has_new_lessee) && is_uncleaned {
             self.uncleaned.get_or_insert_with(|| UNKNOWN.to_owned());
         }
         let had_project = !node.spec.owner.is_empty()

@@ -41,10 +41,7 @@ impl State {
     /// The user of the node's deployment, if the node has changed hands since it was made.
     pub(crate) fn recorded_user(&self, node: &Node) -> Option<&str> {
         let parts = self.parts(node.id);
-        // Until a rebuild writes, the machine has the previous system.
-        let mut held =
-            parts.system.previous_deployment().into_iter().chain(node.deployment.as_deref());
-        held.find_map(|it| parts.tenancy.deployments.get(&it.id)).map(String::as_str)
+        parts.tenancy.recorded_user(node, parts.system.previous_deployment())
     }
 
     /// The project whose system is on the machine, if that is no longer the node's tenant.
