@@ -478,3 +478,29 @@ fn lessee_waits_for_a_cleaning_that_was_ordered_before_its_lease() {
         assert!(!world.state.awaits_cleaning_for_lessee(world.node()));
     }
 }
+
+#[test]
+fn returning_project_gets_no_disk_name_or_data_that_was_set_for_another() {
+    for project in [FieldChange::Lessee, FieldChange::Owner] {
+        for holder in ["", "red"] {
+            let mut world = World::available().upgraded();
+            world.update(project("blue".into())).unwrap();
+            describe(&mut world);
+            deploy(&mut world, deployment());
+            world.settle();
+            let own = world.node().spec.clone();
+            let disk = serde_json::json!({"serial": "DATA"});
+            for change in [
+                project(holder.into()),
+                FieldChange::InstanceInfoKey("root_device".into(), Some(disk)),
+                FieldChange::InstanceInfoKey("configdrive".into(), Some("red's".into())),
+                FieldChange::InstanceName("red-db".into()),
+                project("red".into()),
+                project("blue".into()),
+            ] {
+                world.update(change).unwrap();
+            }
+            assert_eq!(world.node().spec, own, "{holder:?}");
+        }
+    }
+}

@@ -69,6 +69,27 @@ impl EarlierUsers {
     }
 }
 
+/// Removes from `spec` what was set for a tenant that loses the node to `projects` before the
+/// earlier tenant's system is handed over. That system's user must not read it, nor rebuild by it.
+pub(super) fn withdraw_request(
+    state: &State,
+    node: &Node,
+    projects: &NodeSpec,
+    spec: &mut NodeSpec,
+) {
+    let Some(user) = state.former_user(node) else { return };
+    let tenant = node.spec.tenant();
+    let is_returned = !tenant.is_empty() && projects.tenant() == user;
+    if is_returned || is_outsider(projects, tenant) {
+        let tenancy = &state.parts(node.id).tenancy;
+        let keys = &tenancy.handover_keys;
+        spec.instance_info.retain(|key, _| !keys.contains(key) || key == "capabilities");
+        if tenancy.has_handover_name {
+            spec.instance_name.clear();
+        }
+    }
+}
+
 /// Whether this is a project that neither owns nor leases the node.
 pub(super) fn is_outsider(spec: &NodeSpec, project: &str) -> bool {
     !["", &spec.owner, &spec.lessee].contains(&project)

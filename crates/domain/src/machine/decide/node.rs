@@ -82,18 +82,14 @@ pub(super) fn update(
     let mut spec = NodeSpec::clone(&node.spec);
     let ends_lease =
         state.feature_level >= FeatureLevel::BINDS_ORDERS && ends_unused_lease(node, changes);
-    let departed = departed(state, node, changes);
+    let projects = projects_after(node, changes);
+    let departed = departed(state, node, &projects);
     let is_unused = node.deployment.is_none();
     if ends_lease || (is_unused && !departed.is_empty()) {
         spec.instance_info.retain(|key, _| !ends_lease && MACHINE_KEYS.contains(&key.as_str()));
         spec.instance_name.clear();
     }
-    // The system's user must not get the request of a handover that has not happened.
-    if ends_lease_of(node, changes) && state.former_user(node).is_some() {
-        let keys = &state.parts(node.id).tenancy.handover_keys;
-        spec.instance_info
-            .retain(|key, _| !keys.contains(key) || MACHINE_KEYS.contains(&key.as_str()));
-    }
+    super::handover::withdraw_request(state, node, &projects, &mut spec);
     for key in owners_ramdisk::ended_keys(state, node, changes) {
         spec.driver_info.remove(key);
     }
@@ -142,18 +138,14 @@ pub(super) fn update(
 /// Whether the changes end the lease of an undeployed node. The next lessee must not inherit its
 /// `instance_info` and allocation. On a deployed node, undeploying clears them.
 fn ends_unused_lease(node: &Node, changes: &[FieldChange]) -> bool {
-    ends_lease_of(node, changes) && node.deployment.is_none()
-}
-
-fn ends_lease_of(node: &Node, changes: &[FieldChange]) -> bool {
     let lessee = &node.spec.lessee;
     let is_changed =
         changes.iter().any(|it| matches!(it, FieldChange::Lessee(new) if new != lessee));
-    is_changed && !lessee.is_empty()
+    is_changed && !lessee.is_empty() && node.deployment.is_none()
 }
 
-/// From feature level 7, the projects that lose the node by the changes.
-fn departed(state: &State, node: &Node, changes: &[FieldChange]) -> Vec<String> {
+/// A spec that has only the owner and the lessee after the changes.
+fn projects_after(node: &Node, changes: &[FieldChange]) -> NodeSpec {
     let mut projects = NodeSpec {
         owner: node.spec.owner.clone(),
         lessee: node.spec.lessee.clone(),
@@ -162,8 +154,13 @@ fn departed(state: &State, node: &Node, changes: &[FieldChange]) -> Vec<String> 
     let is_project =
         |it: &&FieldChange| matches!(it, FieldChange::Owner(_) | FieldChange::Lessee(_));
     changes.iter().filter(is_project).for_each(|change| change.apply(&mut None, &mut projects));
+    projects
+}
+
+/// From feature level 7, the projects that lose the node.
+fn departed(state: &State, node: &Node, projects: &NodeSpec) -> Vec<String> {
     let isolates = state.feature_level >= FeatureLevel::ISOLATES_TENANTS;
-    node.spec.departed(&projects).filter(|_| isolates).map(str::to_owned).collect()
+    node.spec.departed(projects).filter(|_| isolates).map(str::to_owned).collect()
 }
 
 /// Ironic's rule: a node in a stable state can be deleted if it has no deployment or is in

@@ -62,10 +62,13 @@ pub(crate) struct Tenancy {
     /// is recorded for no project.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_abandoned_cleaning: bool,
-    /// From feature level 7, the keys of `instance_info` that were set for the lessee while the
-    /// node had another project's system.
+    /// From feature level 7, the keys of `instance_info` that were set while the node had the
+    /// system of a former tenant.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) handover_keys: BTreeSet<String>,
+    /// The same for `instance_name`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_handover_name: bool,
 }
 
 impl Tenancy {
@@ -122,6 +125,7 @@ impl Tenancy {
                 self.note_uncleaned(user.unwrap_or_default(), isolates);
                 self.deployments.clear();
                 self.handover_keys.clear();
+                self.has_handover_name = false;
                 if isolates && node.spec.owner.is_empty() && self.uncleaned.is_some() {
                     self.owner_changed_at = Some(change.record.revision);
                 }
@@ -204,15 +208,17 @@ impl Tenancy {
     }
 
     fn note_handover_keys(&mut self, node: &Node, previous: Option<&Deployment>, spec: &NodeSpec) {
-        if spec.lessee != node.spec.lessee {
+        let user = self.recorded_user(node, previous).filter(|it| !it.is_empty());
+        let is_foreign = user.is_some_and(|it| it != spec.tenant());
+        if !is_foreign || user == Some(node.spec.tenant()) {
             self.handover_keys.clear();
+            self.has_handover_name = false;
         }
-        let mut held = previous.into_iter().chain(node.deployment.as_deref());
-        let user = held.find_map(|it| self.deployments.get(&it.id));
-        if !spec.lessee.is_empty() && user.is_some_and(|it| !it.is_empty() && *it != spec.lessee) {
+        if is_foreign {
             let earlier = &node.spec.instance_info;
             let set = spec.instance_info.iter().filter(|(key, it)| earlier.get(*key) != Some(*it));
             self.handover_keys.extend(set.map(|(key, _)| key.clone()));
+            self.has_handover_name |= spec.instance_name != node.spec.instance_name;
         }
     }
 
