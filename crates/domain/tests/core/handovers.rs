@@ -504,3 +504,19 @@ fn returning_project_gets_no_disk_name_or_data_that_was_set_for_another() {
         }
     }
 }
+
+#[test]
+fn handover_removes_the_old_request_although_the_lessee_changes_meanwhile() {
+    for lessees in [&[""][..], &["blue"], &["blue", "red"]] {
+        let mut world = prepared_by_blue();
+        deploy(&mut world, with_key("blue", None));
+        world.settle();
+        lease(&mut world, "red");
+        rebuild_with_new_drive(&mut world);
+        for project in lessees {
+            lease(&mut world, project);
+        }
+        world.settle();
+        assert!(world.node().spec.instance_info.is_empty(), "{lessees:?}");
+    }
+}

@@ -2,6 +2,7 @@
 //! request, allocation and VIFs stay as long as that deployment, however it ends.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::allocation::released;
 use super::node::MACHINE_KEYS;
@@ -28,9 +29,9 @@ const IMAGE_KEYS: [&str; 14] = [
     "swap_mb",
 ];
 
-/// Nodes with a deployment from before their tenant, and its user: empty for the owner or an
-/// operator.
-pub(crate) struct EarlierUsers(BTreeMap<NodeId, String>);
+/// Nodes that have changed hands since their deployment, each with that deployment's user (empty
+/// for the owner or an operator) and the node's spec.
+pub(crate) struct EarlierUsers(BTreeMap<NodeId, (String, Arc<NodeSpec>)>);
 
 impl EarlierUsers {
     /// Reads the nodes of `events`, which are not folded into `state` yet.
@@ -39,8 +40,8 @@ impl EarlierUsers {
         let users = events.iter().filter(|_| isolates).filter_map(|(subject, _)| {
             let Subject::Node(id) = subject else { return None };
             let node = state.node(*id)?;
-            let user = state.recorded_user(node).filter(|it| *it != node.spec.tenant())?;
-            Some((*id, user.to_owned()))
+            let user = state.recorded_user(node)?;
+            Some((*id, (user.to_owned(), node.spec.clone())))
         });
         Self(users.collect())
     }
@@ -48,18 +49,22 @@ impl EarlierUsers {
     /// The events for those nodes whose deployment has ended, or has been handed over.
     pub(crate) fn cleanup(self, state: &State) -> Vec<(Subject, Event)> {
         let mut events = Vec::new();
-        for (id, user) in self.0 {
-            let Some(node) = state.node(id).filter(|it| state.recorded_user(it).is_none()) else {
-                continue;
-            };
-            if is_outsider(&node.spec, &user) {
+        for (id, (user, spec)) in self.0 {
+            let Some(node) = state.node(id) else { continue };
+            let present = state.recorded_user(node);
+            let has_ended = present.is_none() && user != spec.tenant();
+            // The new system has a recorded user too if the node changed hands during its rebuild.
+            let is_replaced = present.is_some_and(|it| it != user)
+                && !user.is_empty()
+                && (&spec.owner, &spec.lessee) == (&node.spec.owner, &node.spec.lessee);
+            if is_replaced || (has_ended && is_outsider(&node.spec, &user)) {
                 events.extend(without_request(node).map(|event| (Subject::Node(id), event)));
                 let allocation = node.allocation.and_then(|it| state.allocation(it));
                 if allocation.is_some_and(|it| is_outsider(&node.spec, &it.spec.owner)) {
                     events.extend(released(node));
                 }
             }
-            if node.deployment.is_none() {
+            if has_ended && node.deployment.is_none() {
                 let vifs = state.attachment(id).vifs.iter();
                 let detached = vifs.map(|vif| Event::VifDetached { id: vif.id.clone() });
                 events.extend(detached.map(|event| (Subject::Node(id), event)));
