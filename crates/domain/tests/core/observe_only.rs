@@ -12,6 +12,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::management::{attach, set_management};
+use crate::occupants::{release, restore};
 use crate::world::{World, deployment, node_id};
 
 fn key(value: impl Into<Value>) -> FieldChange {
@@ -122,6 +123,8 @@ fn former_lessees_medium_is_ejected_only_after_the_takeover() {
         world.update(FieldChange::Lessee("red".to_owned())).unwrap();
         set_management(&mut world, attach()).unwrap();
         world.settle();
+        assert_refused(world.update(key(true)), "detach");
+        restore(&mut world);
         for changes in updates {
             world.expect(CommandBody::UpdateNode {
                 node: node_id(),
@@ -129,6 +132,7 @@ fn former_lessees_medium_is_ejected_only_after_the_takeover() {
                 changes,
             });
         }
+        release(&mut world, &[node_id()], true);
         assert_eq!(world.effect_of("c1", 1), None);
         assert!(world.state.awaits_cleaning_for_lessee(world.node()));
 

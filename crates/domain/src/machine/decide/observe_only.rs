@@ -80,12 +80,19 @@ fn check_at_rest(state: &State, node: &Node) -> Result<(), Invalid> {
     let has_request = node.power.request.is_some()
         || !node.management.requests.is_empty()
         || state.attachment(node.id).due_move().is_some();
+    // It could not be ejected for the next tenant. After a restore, it may be gone already.
+    let has_tenants_medium = node.management.has_medium()
+        && node.deployment.is_none()
+        && !node.spec.tenant().is_empty()
+        && !state.is_held(node.id);
     let obstacle = if node.current_step().is_some_and(|(plan, ..)| !only_reads(plan)) {
         "an operation runs; wait for it, or abort it"
     } else if has_request {
         "a request to its BMC or switch is pending; wait for it"
     } else if node.machine.idle.is_some() {
         "it runs an idle agent; power it off"
+    } else if has_tenants_medium {
+        "it is unused and has a tenant's virtual medium; detach that"
     } else {
         return Ok(());
     };
