@@ -16,16 +16,17 @@ pub(crate) struct VolumeChange {
 
 impl VolumeChange {
     /// In doubt the answer is yes: a disk that is wrongly expected would stop the next cleaning.
-    /// `disk` is one of the `known` disks.
-    pub(crate) fn may_have_removed(&self, disk: &Disk, known: &[Disk]) -> bool {
+    /// `disk` is one of the `known` disks. `was_present` means that this plan's agent has seen it.
+    pub(crate) fn may_have_removed(&self, disk: &Disk, known: &[Disk], was_present: bool) -> bool {
         if self.after.volumes.iter().any(|it| is_same(disk, &it.disk)) {
             return false;
         }
         let has_size =
             |size: &u64| has_similar_size(disk, &Disk { size_bytes: *size, ..Disk::default() });
         let earlier = self.earlier_sizes.iter().filter(|it| has_size(it)).count();
+        let is_unlisted = was_present && earlier == 0 && !self.earlier_sizes.contains(&0);
         // A failed attempt or an operator may have deleted it before this step.
-        if is_volume(disk) || disk.serial.is_empty() {
+        if !is_unlisted && (is_volume(disk) || disk.serial.is_empty()) {
             return self.deletes || earlier == 0;
         }
         // Each volume is one disk, and the WWNs of other disks may show which.
@@ -72,7 +73,19 @@ mod tests {
                     volumes: vec![bessemer_hardware::Volume::default()],
                 };
                 let change = VolumeChange { earlier_sizes: vec![2000], deletes, after };
-                assert_eq!(change.may_have_removed(&disk, &[]), expected, "{disk}");
+                assert_eq!(change.may_have_removed(&disk, &[], false), expected, "{disk}");
+            }
+        }
+    }
+
+    #[test]
+    fn present_disk_stays_if_it_fits_no_earlier_volume() {
+        for wwn in ["0x600508b1001c0001", "0x5000c500a1b2c3d4", ""] {
+            let disk = Disk { wwn: wwn.into(), size_bytes: 3000, ..Disk::default() };
+            for (size, expected) in [(2000, false), (3000, true), (0, true)] {
+                let after = Storage::default();
+                let change = VolumeChange { earlier_sizes: vec![size], deletes: true, after };
+                assert_eq!(change.may_have_removed(&disk, &[], true), expected, "{wwn} {size}");
             }
         }
     }
@@ -84,8 +97,8 @@ mod tests {
         let known = [nvme, volume];
         for (earlier_sizes, expected) in [(vec![2000], false), (vec![2000, 2000], true)] {
             let change = VolumeChange { earlier_sizes, deletes: true, after: Storage::default() };
-            assert_eq!(change.may_have_removed(&known[0], &known), expected);
-            assert!(change.may_have_removed(&known[1], &known));
+            assert_eq!(change.may_have_removed(&known[0], &known, true), expected);
+            assert!(change.may_have_removed(&known[1], &known, true));
         }
     }
 }

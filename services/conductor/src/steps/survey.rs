@@ -1,7 +1,7 @@
 //! Records what the agent has found on the machine, and compares it with what was expected.
 
 use bessemer_domain::model::Topic;
-use bessemer_domain::model::node::{Disk, Inventory, Node, Step};
+use bessemer_domain::model::node::{Disk, Inventory, Node, PlannedStep, Step};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::{
     Bus, DiskRules, Fate, Location, Source, Survey, SurveyedDisk, Work, identity, plan, uncleaned,
@@ -37,11 +37,14 @@ fn has_changed_volumes(state: &State, node: &Node) -> bool {
     state.survey(node.id).is_none() && steps.any(|it| it.step.interface() == "raid")
 }
 
+fn done_steps(node: &Node) -> &[PlannedStep] {
+    node.current_step().map(|(plan, index, _)| &plan.steps[..index]).unwrap_or_default()
+}
+
 /// Whether the agent has been booted since the last RAID step, which happens only for a later step
 /// of the agent. Otherwise its kernel may still show the old volumes.
 fn sees_new_volumes(node: &Node) -> bool {
-    let done = node.current_step().map(|(plan, index, _)| &plan.steps[..index]).unwrap_or_default();
-    let mut later = done.iter().rev().take_while(|it| it.step.interface() != "raid");
+    let mut later = done_steps(node).iter().rev().take_while(|it| it.step.interface() != "raid");
     later.any(|it| it.step.waits_for_agent())
 }
 
@@ -59,12 +62,15 @@ pub(super) async fn keep_unaffected(
         let mut fates = plan(&survey, &rules, &Work::default()).fates.into_iter();
         let local = survey.disks.iter().filter(|it| it.location == Location::Local);
         let local: Vec<_> = local.map(|it| it.disk.clone()).collect();
+        let is_current = done_steps(node).iter().any(|it| it.step.boots_agent());
         survey.disks.retain(|it| {
             let is_protected = fates.next().is_some_and(|it| it.fate == Fate::Protected);
-            is_protected || (it.bus != Bus::Md && !change.may_have_removed(&it.disk, &local))
+            is_protected
+                || it.location == Location::Remote
+                || (it.bus != Bus::Md && !change.may_have_removed(&it.disk, &local, is_current))
         });
         let mut missing = state.missing_disks(node.id).to_vec();
-        missing.retain(|it| !change.may_have_removed(it, &local));
+        missing.retain(|it| !change.may_have_removed(it, &local, false));
         survey.is_outdated = true;
         Observation::Surveyed { survey, missing, fates: Vec::new() }
     })?;
