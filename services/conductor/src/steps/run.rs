@@ -177,7 +177,10 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
         StepKind::WaitForBoot(seconds) => first_boot::wait(context, job, seconds).await,
         StepKind::BootRamdisk => ramdisk::boot(context, job).await,
         StepKind::TearDown => ramdisk::tear_down(context, job).await,
-        StepKind::TearDownRescue | StepKind::PowerOff(_) => hardware::power_off(context, job).await,
+        StepKind::TearDownRescue | StepKind::PowerOff(_) => {
+            survey::after_new_volumes(context, job, resume).await?;
+            hardware::power_off(context, job).await
+        }
         StepKind::BootInstance => hardware::boot_instance(context, job).await,
         StepKind::Firmware(step) => firmware::run(context, job, step, resume).await,
         StepKind::Plugin(step) => plugin::run(context, job, step).await,

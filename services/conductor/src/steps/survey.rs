@@ -143,7 +143,11 @@ pub(super) async fn after_new_volumes(
     resume: bool,
 ) -> Result<(), Failure> {
     let is_needed = read(context, job, |state, node| {
-        state.feature_level() >= FeatureLevel::SURVEYS_DISKS && has_changed_volumes(state, node)
+        // A survey before an erasure must not excuse the disks that are missing.
+        let is_early = matches!(job.step, Step::PowerOff(_)) && erases(node);
+        state.feature_level() >= FeatureLevel::SURVEYS_DISKS
+            && has_changed_volumes(state, node)
+            && !is_early
     })?;
     if is_needed { Box::pin(before_power_off(context, job, resume)).await } else { Ok(()) }
 }
