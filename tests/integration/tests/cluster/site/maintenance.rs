@@ -36,11 +36,16 @@ async fn reboot_is_prepared_for_one_host_and_ends_when_it_is_back() {
     site.write(1, "conductor.toml", &format!("unknown = 1\n{good}"));
     site.until(1, "doctor", "would not start again").await;
     site.until(1, "host prepare-reboot 1", "is not safe to reboot: conductor.toml").await;
-    std::fs::rename(site.path("h1/var/api/log"), site.path("log")).unwrap();
+    let log = ["log", "log-end"].map(|it| (site.path(&format!("h1/var/api/{it}")), site.path(it)));
+    for (path, away) in &log {
+        std::fs::rename(path, away).unwrap();
+    }
     site.write(1, "conductor.toml", &good);
     site.until(1, "doctor", "has lost its Raft log").await;
     site.until(1, "host prepare-reboot 1", "has lost its Raft log").await;
-    std::fs::rename(site.path("log"), site.path("h1/var/api/log")).unwrap();
+    for (path, away) in &log {
+        std::fs::rename(away, path).unwrap();
+    }
     site.until(1, "host prepare-reboot 1", "is safe to reboot").await;
     assert_ne!(
         site.json(2, "cluster status").await["status"]["leader_id"].to_string().trim_matches('"'),
