@@ -170,6 +170,7 @@ impl Api {
             self.check_quorum_without(id).await?;
             if state == HostState::Retiring {
                 self.check_successors(id)?;
+                self.check_others_restart(id).await?;
             }
             self.change_site(
                 Caller::once(requester.who.actor()),
@@ -199,6 +200,23 @@ impl Api {
             Err(rejection @ Rejection::NoSuccessor { .. }) => Err(rejection.into()),
             _ => Ok(()),
         }
+    }
+
+    /// Refuses to rely on a member that runs, but would not start again.
+    async fn check_others_restart(&self, id: u64) -> Result<(), Invalid> {
+        let site = self.site();
+        let others: Vec<_> = site.running_hosts().filter(|it| it.0 != id).collect();
+        let checks = others.iter().map(|it| hosts::restart_obstacle(&self.transport, it.1));
+        for ((other, _), obstacle) in others.iter().zip(join_all(checks).await) {
+            if let Some(obstacle) = obstacle.filter(|it| it.starts_with("api.toml")) {
+                let reason = format!(
+                    "may be needed for the quorum; repair or retire host {other} first, or use \
+                     --force: {obstacle}"
+                );
+                return Err(Invalid::new("host", &id.to_string(), reason));
+            }
+        }
+        Ok(())
     }
 
     async fn check_quorum_without(&self, id: u64) -> Result<(), Failure> {

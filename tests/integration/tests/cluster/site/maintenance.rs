@@ -43,6 +43,7 @@ async fn reboot_is_prepared_for_one_host_and_ends_when_it_is_back() {
     site.write(1, "conductor.toml", &good);
     site.until(1, "doctor", "has lost its Raft log").await;
     site.until(1, "host prepare-reboot 1", "has lost its Raft log").await;
+    assert_refused(site.run(2, "host retire 3").await, "repair or retire host 1 first");
     for (path, away) in &log {
         std::fs::rename(away, path).unwrap();
     }
