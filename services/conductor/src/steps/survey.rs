@@ -45,7 +45,11 @@ fn done_steps(node: &Node) -> &[PlannedStep] {
 /// of the agent. Otherwise its kernel may still show the old volumes.
 fn sees_new_volumes(node: &Node) -> bool {
     let mut later = done_steps(node).iter().rev().take_while(|it| it.step.interface() != "raid");
-    later.any(|it| it.step.waits_for_agent())
+    later.any(|it| runs_in_ramdisk(&it.step))
+}
+
+pub(super) fn runs_in_ramdisk(step: &Step) -> bool {
+    step.waits_for_agent() || *step == Step::RunPlaybook
 }
 
 /// Reduces the known disks to those that a change of volumes has left as they were. The next

@@ -260,7 +260,9 @@ fn agent_works_later(context: &Context, job: &Job) -> Result<bool, Failure> {
         .flat_map(|plan| &plan.steps)
         .skip(job.index + 1)
         .map(|planned| &planned.step);
-    Ok(later.any(|step| step.waits_for_agent() && !matches!(step, CreateVolumes | DeleteVolumes)))
+    Ok(later.any(|step| {
+        survey::runs_in_ramdisk(step) && !matches!(step, CreateVolumes | DeleteVolumes)
+    }))
 }
 
 /// A rebuild must not move to a volume that only happens to fit the request: it may hold data.
