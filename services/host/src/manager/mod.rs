@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 pub use self::retirement::is_retired;
 pub use self::server::client;
 use self::services::Services;
-pub use self::services::{NATS, NETWORK_BOOT, check_network_boot};
+pub use self::services::{NATS, NETWORK_BOOT, SELF_REPAIR, check_network_boot};
 use crate::certificates::{self, Renew};
 use crate::checks::Checks;
 use crate::files::record::{RETIRED_FILE, Record};

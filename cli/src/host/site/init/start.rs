@@ -11,13 +11,17 @@ use bessemer_host::files::{HostDirs, Membership};
 use bessemer_host::manager;
 use bessemer_host::systemd::{self, systemctl};
 use bessemer_proto::{message, v1};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::failure::Failure;
 use crate::host::site::ready::{self, POLL_INTERVAL};
 
 /// The manager reads new settings within a second, and acts on them within another.
 const MANAGER_DELAY: Duration = Duration::from_secs(3);
+
+/// The time that the manager gets to repair a service. A NATS server that replaces a lost one
+/// sometimes follows the stream only after a restart.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// The exit status of a member that a restart would not help.
 const MEMBER_REFUSED: &str = "78";
@@ -88,6 +92,7 @@ async fn until_services_run(
         eprintln!("warning: this host does not serve network boot: {error}");
     }
     let mut client = manager::client(&dirs.transport("member")?, own.address)?;
+    let deadline = Instant::now() + REPAIR_TIMEOUT;
     for (service, name) in
         [(Service::Nats, manager::NATS), (Service::NetworkBoot, manager::NETWORK_BOOT)]
     {
@@ -95,11 +100,14 @@ async fn until_services_run(
         while is_on && site.servers(service).any(|(id, _)| id == own.id) {
             let status = client.get_host_status(v1::GetHostStatusRequest::default()).await;
             let status = status.map_err(|_| stopped(systemd::MANAGER))?.into_inner();
-            if let Some(error) = status.errors.get(name) {
+            let error = status.errors.get(name);
+            if let Some(error) = error
+                && (!error.ends_with(manager::SELF_REPAIR) || Instant::now() >= deadline)
+            {
                 return Err(Failure::failed(format!("{name} is not running: {error}"))
                     .hint("the other services run; fix the cause, and repeat the command"));
             }
-            if status.services.iter().any(|it| it == name) {
+            if error.is_none() && status.services.iter().any(|it| it == name) {
                 break;
             }
             sleep(POLL_INTERVAL).await;
