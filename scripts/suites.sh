@@ -65,7 +65,7 @@ suite ramdisk release programs "the deploy ramdisk: Secure Boot, bonds, DHCPv6, 
 suite playbooks release programs "virtual machine: Ironic's stock Ansible playbooks" tests/playbooks/run
 suite site release programs "hosts with systemd: growth, loss, upgrade and restore of a site" tests/site/run
 suite helm release programs "the Helm chart on a Kubernetes control plane" tests/helm/run
-suite compose release programs "the cluster in containers, with faults; needs Docker" "deploy/compose/build --binaries \"\$BESSEMER_BIN\" && tests/compose/run"
+suite compose release programs "the cluster in containers, with faults; needs Docker" "deploy/compose/build --debug && tests/compose/run"
 suite ironic release programs "the same client session against a real Ironic" tests/ironic/run
 suite keystone release programs "roles and projects of a real Keystone" tests/ironic/run-keystone
 suite glance release programs "images from a real Glance" tests/ironic/run-glance
