@@ -3,13 +3,14 @@
 use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::tenancy::Inherited;
+use bessemer_domain::model::network::Network;
 use bessemer_domain::model::node::{FieldChange, PowerState, PowerTarget, ProvisionState, Step};
 use bessemer_domain::model::port::PortChange;
 use bessemer_domain::queries::access::check_change;
 
 use super::{
-    active, add_available, applied, attachment, edit_port, lease, power, run, run_deploy, set,
-    set_vlan,
+    active, add_available, applied, attachment, edit_port, fail_step, lease, power, run,
+    run_deploy, set, set_vlan,
 };
 use crate::handovers::with_key;
 use crate::occupants::{release, restore};
@@ -139,4 +140,26 @@ fn adoption_of_an_observed_node_resumes_no_move_from_the_backup() {
     assert_eq!(world.node().provision.state, ProvisionState::Active);
     assert!(applied(&world).ends_with("=100"), "{}", applied(&world));
     assert_eq!(world.effect_of("c1", 1), None);
+}
+
+#[test]
+fn adoption_without_a_vlan_stops_an_agent_that_may_still_run() {
+    let mut world = active();
+    edit_port(&mut world, PortChange::ExtraKey("switchport".to_owned(), None)).unwrap();
+    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.begin(Step::EraseDevicesMetadata);
+    fail_step(&mut world);
+    world.expect(CommandBody::ReportPower {
+        node: world.subject,
+        epoch: world.node().epoch(),
+        requested_at: world.node().power.request.as_ref().map(|it| it.since),
+        result: Err("the BMC does not respond".to_owned()),
+    });
+    world.settle();
+    run(&mut world, ProvisionVerb::Manage);
+    assert!(applied(&world).starts_with("idle"));
+
+    world.verb(adopt()).unwrap();
+    world.begin(Step::switch_to(Network::Tenant));
+    assert!(attachment(&world).due_move().is_some_and(|it| !it.is_live));
 }

@@ -111,7 +111,12 @@ fn start(
     let attachment = state.attachment(node.id);
     let is_known = attachment.latest().is_some() && !attachment.is_stale;
     let has_bindings = attachment.applied.as_ref().is_some_and(|it| it.bindings == target.bindings);
-    if is_known && has_bindings && attachment.pending.is_none() {
+    // The move powers the machine off. Otherwise a later VLAN would be given to the running agent.
+    let stops_agent = !is_live
+        && target.network == Network::Tenant
+        && backend.separates()
+        && state.may_run_agent(node);
+    if is_known && has_bindings && attachment.pending.is_none() && !stops_agent {
         return Ok(Event::NetworkMoveFinished { placement: Box::new(target) });
     }
     let idle_vlan =
