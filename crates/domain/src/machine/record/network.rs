@@ -24,12 +24,16 @@ pub(super) fn fold(attachment: &mut Attachment, node: &Node, change: &NodeChange
         Event::VifAttached { vif } => attachment.vifs.push(vif.clone()),
         Event::VifDetached { id } => attachment.vifs.retain(|vif| vif.id != *id),
         // The adopted system has the networks that the node names, so a move can record them.
-        // An observed node is adopted without a move, and one from the backup must not resume.
         Event::ProvisionStateChanged {
             from: ProvisionState::Adopting,
             to: ProvisionState::Active,
             ..
-        } if isolates => attachment.is_stale &= attachment.pending.is_some(),
+        } if isolates => {
+            // An observed node is adopted without a move, and one from the backup must not resume.
+            if std::mem::take(&mut attachment.is_stale) && attachment.pending.is_some() {
+                attachment.failure = Some("the move is from a backup, and was not resumed".into());
+            }
+        }
         // The VIFs that a tenant was handed stay that tenant's.
         Event::NodeUpdated { spec, .. }
             if isolates && (&spec.owner, &spec.lessee) != (&node.spec.owner, &node.spec.lessee) =>

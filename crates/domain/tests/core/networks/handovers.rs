@@ -140,6 +140,11 @@ fn adoption_of_an_observed_node_resumes_no_move_from_the_backup() {
     assert_eq!(world.node().provision.state, ProvisionState::Active);
     assert!(applied(&world).ends_with("=100"), "{}", applied(&world));
     assert_eq!(world.effect_of("c1", 1), None);
+
+    set_vlan(&mut world, 102).unwrap();
+    world.update(FieldChange::DriverInfoKey("observe_only".into(), Some(false.into()))).unwrap();
+    world.settle();
+    assert!(applied(&world).ends_with("=102"), "{}", applied(&world));
 }
 
 #[test]
