@@ -5,13 +5,13 @@ use super::{
     denied, grants, is_seen,
 };
 use crate::machine::{CommandBody, ProvisionVerb, State};
-use crate::model::Rejection;
 use crate::model::ids::NodeId;
 use crate::model::network::is_network_key;
 use crate::model::node::{
     DeployInterface, FieldChange, ManagementChange, Node, NodeSpec, PowerState, PowerTarget,
     ProvisionState,
 };
+use crate::model::{FeatureLevel, Rejection};
 
 const NEEDS_ALL_NODES: &str = "that requires access to all nodes";
 
@@ -47,10 +47,11 @@ pub fn check_change(
         check_cleaned(project, state, node)?;
     }
     check_relation(name, state, node, body)?;
-    // This adoption trusts its caller that a system has replaced the agent since the backup.
+    // This adoption trusts its caller that the machine runs a system, and not the agent.
     if matches!(body.order(), CommandBody::Provision { verb: ProvisionVerb::Adopt(_), .. })
         && state.attachment(node.id).is_stale
-        && state.may_run_agent(node)
+        && node.spec.separates_tenants()
+        && state.feature_level >= FeatureLevel::ISOLATES_TENANTS
     {
         let reason = "it may still run the agent from before a restore; power it off first, or \
                       ask an operator to adopt it";

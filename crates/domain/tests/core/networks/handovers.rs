@@ -115,17 +115,18 @@ fn vlan_that_changed_hands_after_the_backup_is_adopted_as_the_error_says() {
 
 #[test]
 fn project_cannot_take_a_restored_idle_agent_to_its_network() {
-    let mut world = idling();
-    let node = world.subject;
-    restore(&mut world);
-    release(&mut world, &[node], false);
-    let body = CommandBody::Provision { node, expected_version: None, verb: adopt() };
-    let refusal = check_change(Some("red"), &world.state, node, &body).unwrap_err();
-    assert!(format!("{refusal:?}").contains("power it off first"), "{refusal:?}");
+    for mut world in [idling(), active()] {
+        let node = world.subject;
+        restore(&mut world);
+        release(&mut world, &[node], false);
+        let body = CommandBody::Provision { node, expected_version: None, verb: adopt() };
+        let refusal = check_change(Some("red"), &world.state, node, &body).unwrap_err();
+        assert!(format!("{refusal:?}").contains("power it off first"), "{refusal:?}");
 
-    power(&mut world, PowerTarget::Off);
-    world.settle();
-    check_change(Some("red"), &world.state, node, &body).unwrap();
+        power(&mut world, PowerTarget::Off);
+        world.settle();
+        check_change(Some("red"), &world.state, node, &body).unwrap();
+    }
 }
 
 #[test]
