@@ -520,3 +520,16 @@ fn handover_removes_the_old_request_although_the_lessee_changes_meanwhile() {
         assert!(world.node().spec.instance_info.is_empty(), "{lessees:?}");
     }
 }
+
+#[test]
+fn image_that_the_owner_sets_between_two_leases_stays() {
+    let mut world = deploying_for("blue");
+    world.settle();
+    world.update(FieldChange::Owner("site".to_owned())).unwrap();
+    lease(&mut world, "");
+    for key in ["image_source", "configdrive"] {
+        world.update(FieldChange::InstanceInfoKey(key.into(), Some("new".into()))).unwrap();
+    }
+    lease(&mut world, "blue");
+    assert_eq!(Vec::from_iter(world.node().spec.instance_info.keys()), ["image_source"]);
+}

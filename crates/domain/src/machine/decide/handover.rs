@@ -85,10 +85,13 @@ pub(super) fn withdraw_request(
     let Some(user) = state.former_user(node) else { return };
     let tenant = node.spec.tenant();
     let is_returned = !tenant.is_empty() && projects.tenant() == user;
-    if is_returned || is_outsider(projects, tenant) {
+    let has_left = is_outsider(projects, tenant);
+    if is_returned || has_left {
         let tenancy = &state.parts(node.id).tenancy;
         let keys = &tenancy.handover_keys;
-        spec.instance_info.retain(|key, _| !keys.contains(key) || key == "capabilities");
+        // An owner may have chosen a new image for the returning lessee.
+        let stays = |key: &str| key == "capabilities" || (!has_left && IMAGE_KEYS.contains(&key));
+        spec.instance_info.retain(|key, _| !keys.contains(key) || stays(key));
         if tenancy.has_handover_name {
             spec.instance_name.clear();
         }
