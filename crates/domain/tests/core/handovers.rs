@@ -533,3 +533,14 @@ fn image_that_the_owner_sets_between_two_leases_stays() {
     lease(&mut world, "blue");
     assert_eq!(Vec::from_iter(world.node().spec.instance_info.keys()), ["image_source"]);
 }
+
+#[test]
+fn rebuild_for_a_lessee_removes_the_operators_config_drive() {
+    let mut world = deploying_for("");
+    world.settle();
+    world.update(FieldChange::InstanceInfoKey("configdrive".into(), Some("own".into()))).unwrap();
+    lease(&mut world, "red");
+    rebuild_with_new_drive(&mut world);
+    world.settle();
+    assert_eq!(Vec::from_iter(world.node().spec.instance_info.keys()), ["image_source"]);
+}

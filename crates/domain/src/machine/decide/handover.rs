@@ -63,6 +63,8 @@ impl EarlierUsers {
                 if allocation.is_some_and(|it| is_outsider(&node.spec, &it.spec.owner)) {
                     events.extend(released(node));
                 }
+            } else if has_ended && node.deployment.is_some() && !node.spec.lessee.is_empty() {
+                events.extend(without_config_drive(node).map(|event| (Subject::Node(id), event)));
             }
             if has_ended && node.deployment.is_none() {
                 let vifs = state.attachment(id).vifs.iter();
@@ -113,4 +115,11 @@ pub(super) fn without_request(node: &Node) -> Option<Event> {
     });
     spec.instance_name.clear();
     (spec != *node.spec).then(|| Event::NodeUpdated { name: node.name.clone(), spec: spec.into() })
+}
+
+/// The owner's request stays for its lessee, but the user data of its own system does not.
+fn without_config_drive(node: &Node) -> Option<Event> {
+    let mut spec = NodeSpec::clone(&node.spec);
+    spec.instance_info.remove("configdrive")?;
+    Some(Event::NodeUpdated { name: node.name.clone(), spec: spec.into() })
 }
