@@ -544,3 +544,18 @@ fn rebuild_for_a_lessee_removes_the_operators_config_drive() {
     world.settle();
     assert_eq!(Vec::from_iter(world.node().spec.instance_info.keys()), ["image_source"]);
 }
+
+#[test]
+fn failed_adoption_leaves_a_cleaning_unfinished() {
+    let mut world = deploying_for("");
+    world.settle();
+    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.begin(Step::PrepareCleaning);
+    let adopt = ProvisionVerb::Adopt(Box::new(deployment()));
+    let leave = [ProvisionVerb::Abort, ProvisionVerb::Manage];
+    for verb in [&leave[..], &[adopt], &leave].concat() {
+        world.verb(verb).unwrap();
+    }
+    lease(&mut world, "blue");
+    assert!(world.state.awaits_cleaning_for_lessee(world.node()));
+}

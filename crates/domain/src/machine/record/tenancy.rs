@@ -111,7 +111,7 @@ impl Tenancy {
             }
             Event::PlanStarted { plan } if isolates => {
                 self.has_abandoned_cleaning |= (is_routine(plan.kind)
-                    || plan.kind == PlanKind::ManualClean)
+                    || [PlanKind::ManualClean, PlanKind::Adopt].contains(&plan.kind))
                     && (node.spec.tenant().is_empty() || self.uncleaned.is_none())
                     && is_cleaning_unfinished(node);
                 self.has_unfinished_cleaning |= plan.kind == PlanKind::Clean
