@@ -28,7 +28,11 @@ pub(super) fn known(state: &State, node: &Node) -> Vec<Disk> {
 
 pub(super) fn erases(node: &Node) -> bool {
     let mut steps = node.plan.iter().flat_map(|plan| &plan.steps);
-    steps.any(|planned| matches!(planned.step, Step::EraseDevicesMetadata | Step::EraseDevices))
+    steps.any(is_erasure)
+}
+
+const fn is_erasure(planned: &PlannedStep) -> bool {
+    matches!(planned.step, Step::EraseDevicesMetadata | Step::EraseDevices)
 }
 
 /// Whether a change of controller volumes has discarded the survey.
@@ -148,7 +152,7 @@ pub(super) async fn after_new_volumes(
 ) -> Result<(), Failure> {
     let is_needed = read(context, job, |state, node| {
         // A survey before an erasure must not excuse the disks that are missing.
-        let is_early = matches!(job.step, Step::PowerOff(_)) && erases(node);
+        let is_early = node.plan.iter().flat_map(|it| &it.steps).skip(job.index).any(is_erasure);
         state.feature_level() >= FeatureLevel::SURVEYS_DISKS
             && has_changed_volumes(state, node)
             && !is_early
