@@ -70,7 +70,8 @@ pub(super) async fn keep_unaffected(
         let mut fates = plan(&survey, &rules, &Work::default()).fates.into_iter();
         let local = survey.disks.iter().filter(|it| it.location == Location::Local);
         let local: Vec<_> = local.map(|it| it.disk.clone()).collect();
-        let is_current = done_steps(node).iter().any(|it| it.step.boots_agent());
+        let is_current = survey.source != Source::PythonAgent
+            && done_steps(node).iter().any(|it| it.step.boots_agent());
         survey.disks.retain(|it| {
             let is_protected = fates.next().is_some_and(|it| it.fate == Fate::Protected);
             is_protected
