@@ -1,15 +1,15 @@
 //! Tells which of the agent's disks a change of controller volumes may have removed.
 
 use bessemer_domain::model::node::Disk;
-use bessemer_domain::model::survey::identity::{has_similar_size, is_volume};
+use bessemer_domain::model::survey::identity::{has_similar_size, have_same_id, is_volume};
 
 use super::hidden::{have_same_serial, is_same};
 use super::storage::{Storage, disk_of};
 
 /// A finished change of volumes.
 pub(crate) struct VolumeChange {
-    /// Of the volumes before the step.
-    pub(crate) earlier_sizes: Vec<u64>,
+    /// The sizes and WWNs of the volumes before the step, where the BMC gives them.
+    pub(crate) earlier: Vec<Disk>,
     pub(crate) deletes: bool,
     pub(crate) after: Storage,
 }
@@ -21,16 +21,17 @@ impl VolumeChange {
         if self.after.volumes.iter().any(|it| is_same(disk, &it.disk)) {
             return false;
         }
-        let has_size =
-            |size: &u64| has_similar_size(disk, &Disk { size_bytes: *size, ..Disk::default() });
-        let earlier = self.earlier_sizes.iter().filter(|it| has_size(it)).count();
-        let is_unlisted = was_present && earlier == 0 && !self.earlier_sizes.contains(&0);
+        let fits =
+            |it: &&Disk| have_same_id(disk, it).unwrap_or_else(|| has_similar_size(disk, it));
+        let earlier = self.earlier.iter().filter(fits).count();
+        let is_unlisted =
+            was_present && earlier == 0 && self.earlier.iter().all(|it| it.size_bytes > 0);
         // A failed attempt or an operator may have deleted it before this step.
         if !is_unlisted && (is_volume(disk) || disk.serial.is_empty()) {
             return self.deletes || earlier == 0;
         }
         // Each volume is one disk, and the WWNs of other disks may show which.
-        let identified = known.iter().filter(|it| is_volume(it) && has_size(&it.size_bytes));
+        let identified = known.iter().filter(|it| is_volume(it) && has_similar_size(disk, it));
         let may_be_earlier = earlier > identified.count();
         let names_members = self.after.volumes.iter().all(|it| !it.drives.is_empty());
         if names_members && self.after.single_drives().any(|it| is_same(disk, &it.1)) {
@@ -49,6 +50,19 @@ impl VolumeChange {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn sized(sizes: &[u64]) -> Vec<Disk> {
+        sizes.iter().map(|it| Disk { size_bytes: *it, ..Disk::default() }).collect()
+    }
+
+    #[test]
+    fn wwn_of_a_deleted_volume_overrides_its_size() {
+        let disk = |wwn: &str, size_bytes| Disk { wwn: wwn.into(), size_bytes, ..Disk::default() };
+        let earlier = vec![disk("0x600508b1001c0001", 2000)];
+        let change = VolumeChange { earlier, deletes: true, after: Storage::default() };
+        assert!(change.may_have_removed(&disk("0x600508b1001c0001", 2150), &[], true));
+        assert!(!change.may_have_removed(&disk("0x600508b1001c0002", 2000), &[], true));
+    }
 
     #[test]
     fn only_deleted_volumes_and_drives_of_the_controller_may_be_removed() {
@@ -72,7 +86,7 @@ mod tests {
                     drives: vec![(String::new(), drive)],
                     volumes: vec![bessemer_hardware::Volume::default()],
                 };
-                let change = VolumeChange { earlier_sizes: vec![2000], deletes, after };
+                let change = VolumeChange { earlier: sized(&[2000]), deletes, after };
                 assert_eq!(change.may_have_removed(&disk, &[], false), expected, "{disk}");
             }
         }
@@ -84,7 +98,7 @@ mod tests {
             let disk = Disk { wwn: wwn.into(), size_bytes: 3000, ..Disk::default() };
             for (size, expected) in [(2000, false), (3000, true), (0, true)] {
                 let after = Storage::default();
-                let change = VolumeChange { earlier_sizes: vec![size], deletes: true, after };
+                let change = VolumeChange { earlier: sized(&[size]), deletes: true, after };
                 assert_eq!(change.may_have_removed(&disk, &[], true), expected, "{wwn} {size}");
             }
         }
@@ -96,7 +110,11 @@ mod tests {
         let volume = Disk { wwn: "0x600508b1001c0001".into(), size_bytes: 2000, ..Disk::default() };
         let known = [nvme, volume];
         for (earlier_sizes, expected) in [(vec![2000], false), (vec![2000, 2000], true)] {
-            let change = VolumeChange { earlier_sizes, deletes: true, after: Storage::default() };
+            let change = VolumeChange {
+                earlier: sized(&earlier_sizes),
+                deletes: true,
+                after: Storage::default(),
+            };
             assert_eq!(change.may_have_removed(&known[0], &known, true), expected);
             assert!(change.may_have_removed(&known[1], &known, true));
         }

@@ -1,7 +1,7 @@
 //! Controller RAID, which the BMC configures.
 
 use bessemer_domain::model::node::{
-    ApplyRaid, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
+    ApplyRaid, Disk, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
 };
 use bessemer_domain::model::progress::Checkpoint;
 use bessemer_domain::model::survey::identity::{has_similar_size, have_same_id};
@@ -139,10 +139,8 @@ async fn follow_change(
     if context.cluster.replica.look(State::feature_level) < FeatureLevel::SURVEYS_DISKS {
         return Ok(());
     }
-    let before = before.iter().filter_map(|it| serde_json::from_str::<RaidVolume>(it).ok());
-    let earlier_sizes = before.map(|it| it.size_bytes).collect();
-    let change =
-        VolumeChange { earlier_sizes, deletes, after: protection::storage(context, job).await? };
+    let earlier = before.as_chunks().0.iter().filter_map(described_disk).collect();
+    let change = VolumeChange { earlier, deletes, after: protection::storage(context, job).await? };
     survey::keep_unaffected(context, job, &change).await?;
     if works_later {
         super::disks::wait_after_reboot(context, job).await?;
@@ -203,6 +201,14 @@ async fn delete_unprotected(
 fn describe(volumes: &[Volume]) -> Vec<String> {
     let values = volumes.iter().flat_map(|it| [json!(hints(it)), json!(recorded(it.clone()))]);
     values.map(|value| value.to_string()).collect()
+}
+
+/// The size and WWN of a volume, from its two entries of [`describe`].
+fn described_disk([hints, volume]: &[String; 2]) -> Option<Disk> {
+    let hints: JsonMap = serde_json::from_str(hints).ok()?;
+    let wwn = hints.values().find_map(|it| it.as_str()).unwrap_or_default().to_owned();
+    let RaidVolume { size_bytes, .. } = serde_json::from_str(volume).ok()?;
+    Some(Disk { size_bytes, wwn, ..Disk::default() })
 }
 
 /// Sends a request until no change is `left`, with a restart whenever the controller stages one.
