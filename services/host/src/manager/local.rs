@@ -102,7 +102,7 @@ fn lost_data(data_dir: &Path) -> Option<&'static str> {
         return Some("holds no member's data");
     }
     let lacks_log = match data_dir.join("log").read_dir() {
-        Ok(mut files) => files.next().is_none() && data_dir.join("log-end").exists(),
+        Ok(mut files) => files.next().is_none(),
         Err(error) => error.kind() == ErrorKind::NotFound,
     };
     lacks_log.then_some("has lost its Raft log; take a backup before the member stops")
