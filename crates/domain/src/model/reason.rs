@@ -39,6 +39,7 @@ macro_rules! reasons {
     };
 }
 
+// New reasons go at the end, because a program may cast a released one to its number.
 reasons! {
     /// The agent returned a result that is not valid for the step.
     AgentProtocol = "AGENT_PROTOCOL",
@@ -404,9 +405,6 @@ reasons! {
     ProtectedDiskAtRisk = "PROTECTED_DISK_AT_RISK",
         "For `anaconda` or `ansible`, give root device hints that name one unprotected disk. For \
          controller RAID, name the protected disk as the message says.";
-    /// The steps or the protected disks have changed since the order's preview.
-    PreviewOutdated = "PREVIEW_OUTDATED",
-        "Repeat the `--dry-run`, and give the order again.";
     /// An entry of `skip_block_devices` names one disk or volume, and matches none.
     ProtectedDiskMissing = "PROTECTED_DISK_MISSING",
         "Name the disk by its `serial` or `wwn` in `properties.skip_block_devices`, or remove the \
@@ -445,9 +443,6 @@ reasons! {
     /// The node requests Secure Boot, but its BMC cannot control it.
     SecureBootUnsupported = "SECURE_BOOT_UNSUPPORTED",
         "Remove the capability `secure_boot`, and enable Secure Boot in the firmware's menus.";
-    /// Anaconda can neither unpack nor mount the live image. The machine was not touched.
-    LiveImageUnusable = "LIVE_IMAGE_UNUSABLE",
-        "Serve a tar archive or a file system image as the message describes, and deploy again.";
     /// A disk has a cluster file system, which other machines may be using.
     SharedFileSystem = "SHARED_FILE_SYSTEM",
         "Protect the disk with `properties.skip_block_devices`, or set \
@@ -498,4 +493,10 @@ reasons! {
     /// The node has a key that is not supported, and that would change this operation in Ironic.
     UnsupportedKey = "UNSUPPORTED_KEY",
         "Follow the advice in the message, and remove the key.";
+    /// Anaconda can neither unpack nor mount the live image. The machine was not touched.
+    LiveImageUnusable = "LIVE_IMAGE_UNUSABLE",
+        "Serve a tar archive or a file system image as the message describes, and deploy again.";
+    /// The steps or the protected disks have changed since the order's preview.
+    PreviewOutdated = "PREVIEW_OUTDATED",
+        "Repeat the `--dry-run`, and give the order again.";
 }

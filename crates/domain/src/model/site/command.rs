@@ -25,10 +25,6 @@ pub enum SiteCommand {
     ReportTokens { member: u64, tokens: BTreeMap<String, Grant>, members: BTreeSet<u64> },
     /// Adds a token with which one host can join.
     IssueJoinToken { sha256: String, expires_at: Timestamp },
-    /// From feature level 7, adds a join token and records its issuer.
-    IssueJoinTokenAs { sha256: String, expires_at: Timestamp, issuer: Issuer },
-    /// From feature level 7, removes a join token.
-    RevokeJoinToken { sha256: String },
     /// Assigns an id to a new host. Without a token, the caller has authenticated the host.
     AddHost { address: IpAddr, token_sha256: Option<String>, members: BTreeSet<u64> },
     /// Reports a host that has its id, and the services that it can run.
@@ -55,6 +51,10 @@ pub enum SiteCommand {
     MoveHosts { addresses: Vec<(u64, IpAddr)> },
     /// From feature level 7, starts a host's planned reboot, or with `None` ends it.
     SetReboot { id: u64, reboot: Option<Reboot> },
+    /// From feature level 7, adds a join token and records its issuer.
+    IssueJoinTokenAs { sha256: String, expires_at: Timestamp, issuer: Issuer },
+    /// From feature level 7, removes a join token.
+    RevokeJoinToken { sha256: String },
 }
 
 impl SiteCommand {
