@@ -40,6 +40,10 @@ def lease(world: World, step: Step) -> None:
     if not _set(world, step, f"--{step['field'] or 'lessee'}={project}"):
         return
     node.occupant = number
+    if node.deployment and node.users == {""} and node.served == before and not node.lessee:
+        # The owner's system takes its VLANs along to a lessee, and stays its own under a new owner.
+        node.served = before if step["field"] else project
+        node.users = frozenset([node.served])
     node.owner, node.lessee = (project, node.lessee) if step["field"] else (node.owner, project)
     if node.vlans and node.project != before:
         node.needs_vlan = True
