@@ -149,6 +149,17 @@ def choose_root(machine: Machine, node: Node, hint: dict[str, str]) -> frozenset
     return frozenset(serial for _, serial in sorted(matches)[:1] + sorted(inspected)[:1])
 
 
+def choose_root_again(machine: Machine, node: Node, roots: frozenset[str]) -> frozenset[str]:
+    """Returns the disk of a rebuild without hints: the smallest that is blank or has the replaced system."""
+    sees_contents = not machine.equipment.has_python_agent
+    free = [
+        (disk.size, disk.serial)
+        for disk in machine.disks.values()
+        if disk.serial != node.protected_disk and (disk.serial in roots or (sees_contents and not disk.is_bootable()))
+    ]
+    return frozenset(serial for _, serial in sorted(free)[:1])
+
+
 def is_stopped_by_hold(verb: str, node: Node, machine: Machine) -> bool:
     """Whether the hold after a restore forbids a new provisioning order."""
     if not node.is_held:

@@ -4,7 +4,17 @@ from dataclasses import replace
 
 from . import power_sync
 from .disks import user_data
-from .oracle import Deployment, Node, Order, Rule, Violation, choose_root, is_stopped_by_hold, serials
+from .oracle import (
+    Deployment,
+    Node,
+    Order,
+    Rule,
+    Violation,
+    choose_root,
+    choose_root_again,
+    is_stopped_by_hold,
+    serials,
+)
 from .records import Preview, Request
 from .services import Reply
 from .steps import Step
@@ -183,6 +193,8 @@ def expect(world: World, name: str, node: Node, request: Request, state: str = "
         last = intact or node.deployment or Deployment()
         builds = request.builds if request.image else last.builds
         roots = last.roots if request.hint is None else choose_root(machine, node, request.hint)
+        if name == "rebuild" and request.hint == {} and last.roots:
+            roots = choose_root_again(machine, node, last.roots)
         drives = last.drives if request.drive is None else frozenset([request.drive])
         source = request.source if request.image else last.source
         order.writes, order.hint = Deployment(builds, roots, drives, source), request.hint
