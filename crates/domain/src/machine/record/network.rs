@@ -30,9 +30,10 @@ pub(super) fn fold(attachment: &mut Attachment, node: &Node, change: &NodeChange
             ..
         } if isolates => {
             // An observed node is adopted without a move, and one from the backup must not resume.
-            if std::mem::take(&mut attachment.is_stale) && attachment.pending.is_some() {
+            if attachment.is_stale && attachment.pending.is_some() {
                 attachment.failure = Some("the move is from a backup, and was not resumed".into());
             }
+            attachment.is_stale = false;
         }
         // The VIFs that a tenant was handed stay that tenant's.
         Event::NodeUpdated { spec, .. }
