@@ -38,7 +38,7 @@ class Cluster(testbed.cluster.Cluster):
 
     def __init__(self, programs: Path = BIN) -> None:
         lock_ports()
-        super().__init__(programs, ports=PORTS)
+        super().__init__(programs, ports=PORTS, tls=False)
         self.client_env["BESSEMER_ACTOR"] = "anna"
         shutil.copy(Path(__file__).with_name("ipmitool"), self.dir)
         (self.dir / "ramdisk").mkdir()
