@@ -9,6 +9,8 @@ from .server import WAIT, Server
 
 # The ejection after a failure follows the end of the operation.
 EJECTION_SECONDS = 30
+# With fast track, the agent keeps running after a cleaning.
+NO_FAST_TRACK = "--driver-info=fast_track=false"
 
 
 def check_ejected(server: Server) -> None:
@@ -17,7 +19,7 @@ def check_ejected(server: Server) -> None:
 
 
 def cleaning_ejects_iso(lab: Lab) -> None:
-    server = Server(lab).enroll()
+    server = Server(lab).enroll(NO_FAST_TRACK)
     output(server.order("clean", "--clean-step=erase_devices_metadata"))
     check_ejected(server)
 
@@ -34,7 +36,7 @@ def abort_ejects_iso(lab: Lab) -> None:
 
 
 def reboot_keeps_medium_mounted_at_bmc(lab: Lab) -> None:
-    server = Server(lab).enroll()
+    server = Server(lab).enroll(NO_FAST_TRACK)
     output(server.order("clean", "--clean-step=erase_devices_metadata"))
     check_ejected(server)
     url = server.media["CD"] = lab.publish(bytes(2048), name="firmware.iso")

@@ -24,9 +24,8 @@ Result = subprocess.CompletedProcess[str]
 
 class Lab(Cluster):
     def __init__(self, directory: Path | None) -> None:
-        super().__init__(directory=directory, tls=True)
+        super().__init__(directory=directory)
         self.numbers = count(1)
-        self.ca_file = self.dir / "pki/ca.pem"
         self.ramdisk_dir = self.dir / "ramdisk"
         # The conductor's listeners for BMCs and firmware. The second has a self-signed certificate.
         self.http_url = f"http://{self.address('conductor/http')}"

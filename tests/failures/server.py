@@ -1,7 +1,6 @@
 """A machine and its BMC, which can be given faults, and their node."""
 
 import json
-import ssl
 import uuid
 from collections.abc import Callable, Mapping
 from contextlib import closing
@@ -55,7 +54,7 @@ class Server(Machine):
         # Whether it turns off as soon as the BMC has reported it as on.
         self.loses_power = False
         # Options that replace the agent's, and a command that runs it.
-        self.agent_options = {"ca-file": str(lab.ca_file)}
+        self.agent_options: dict[str, str] = {}
         self.agent_wrapper: list[str] = []
         self.firewall: Firewall | None = None
         self.deploy_options = dict(lab.good_image)
@@ -109,8 +108,7 @@ class Server(Machine):
         host, source = urlsplit(url).netloc, (self.address, 0)
         client = HTTPConnection(host, timeout=60, source_address=source)
         if url.startswith("https:"):
-            trust = ssl.create_default_context(cafile=self.lab.ca_file)
-            client = HTTPSConnection(host, timeout=60, source_address=source, context=trust)
+            client = HTTPSConnection(host, timeout=60, source_address=source, context=self.lab.trust())
         with closing(client):
             client.request(method, url.partition(host)[2], headers=dict(headers))
             return client.getresponse().read()

@@ -62,9 +62,14 @@ class Bifrost:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         self.files_url = f"http://127.0.0.1:{server.server_port}"
 
+    @functools.cached_property
+    def login(self) -> dict[str, Any]:
+        auth = {"endpoint": self.cluster.rest_url, "token": self.cluster.issue_token("bifrost")}
+        return {"auth_type": "admin_token", "auth": auth}
+
     def module(self, module: str, **arguments: Any) -> dict[str, Any]:
         """Runs one module of the collection and returns its result. Fails if the module fails."""
-        arguments |= {"auth_type": "none", "auth": {"endpoint": self.cluster.rest_url}}
+        arguments |= {**self.login, "ca_cert": str(self.cluster.ca_file)}
         environment = {
             **{name: value for name, value in os.environ.items() if not name.startswith(("OS_", "ANSIBLE_"))},
             "LC_ALL": "C.UTF-8",
@@ -208,7 +213,7 @@ def inspect_returns_node_to_available(bifrost: Bifrost) -> None:
     node = bifrost.module("baremetal_inspect", uuid=host.uuid, name=host.name, timeout=TIMEOUT)["node"]
     assert node["provision_state"] == "available", node
     # Bifrost's own test requires these sections.
-    inventory = connect(bifrost.cluster).baremetal.get_node_inventory(host.uuid)["inventory"]
+    inventory = connect(bifrost).baremetal.get_node_inventory(host.uuid)["inventory"]
     missing = {"memory", "cpu", "bmc_address", "interfaces", "disks"} - inventory.keys()
     assert not missing, f"the inventory lacks {missing}"
 
@@ -236,8 +241,8 @@ CHECKS = [
 ]
 
 
-def connect(cluster: Cluster) -> Any:
-    return openstack.connect(auth_type="none", auth={"endpoint": cluster.rest_url})
+def connect(bifrost: Bifrost) -> Any:
+    return openstack.connect(**bifrost.login, cacert=str(bifrost.cluster.ca_file))
 
 
 def main() -> None:

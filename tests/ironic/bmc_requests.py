@@ -100,7 +100,8 @@ def start(product: str) -> Iterator[tuple[Api, Emulator]]:
         with Processes() as processes:
             yield Ironic(processes, overrides=IRONIC_OVERRIDES).api, Emulator(processes)
     else:
-        with Cluster() as cluster:
+        # Both products are measured alike: without TLS and fast track.
+        with Cluster(tls=False) as cluster:
             cluster.start_all(conductor=CONDUCTOR_SETTINGS)
             yield Api(cluster.rest_url), Emulator(cluster)
 

@@ -12,6 +12,7 @@ import re
 import secrets
 import time
 import uuid
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -40,11 +41,7 @@ class Site:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.home = home = cluster.dir
-        rest_url = cluster.rest_url
         self.admin = of_project("admin", os.environ["OS_PASSWORD"], "admin")
-        self.bessemer = openstack.connect(
-            auth_type="none", endpoint=rest_url, baremetal_endpoint_override=rest_url, baremetal_api_version="1.115"
-        )
         self.password = secrets.token_hex(16)
         identity = self.admin.identity
         self.user = identity.create_user(name="ironic", password=self.password, domain_id="default")
@@ -66,6 +63,15 @@ class Site:
             "temp_url_key_file": str(self.home / key),
         }
         self.cluster.start_all(api, cache={"glance": {**self.login, "project_name": "service", "swift": swift}})
+
+    @cached_property
+    def bessemer(self) -> Any:
+        return openstack.connect(
+            auth_type="admin_token",
+            auth={"endpoint": self.cluster.rest_url, "token": self.cluster.issue_token("ada")},
+            cacert=str(self.cluster.ca_file),
+            baremetal_api_version="1.115",
+        )
 
     @property
     def baremetal(self) -> Any:
@@ -253,7 +259,7 @@ CHECKS = [
 def main() -> None:
     with Cluster() as cluster:
         site = Site(cluster)
-        site.start({"rest_auth_strategy": "noauth"})
+        site.start({})
         run_checks(CHECKS, site)
 
 

@@ -59,13 +59,14 @@ class Site:
         self.ironic = ironic
         self.cluster = cluster
         self.bmcs = bmcs
-        self.bessemer = Api(cluster.rest_url)
+        self.bessemer = Api.of_cluster(cluster)
         self.original = contents(ironic.api)
         self.ids = {node["name"]: uuid for uuid, node in self.original["nodes"].items()}
         self.importable = set(self.ids) - {FAILED_NODE}
 
     def command(self, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
-        return self.cluster.run("bessemer", *arguments, env=self.cluster.client_env | {"BESSEMER_ACTOR": ACTOR})
+        env = self.cluster.client_env | self.cluster.certificate_env(ACTOR)
+        return self.cluster.run("bessemer", *arguments, env=env)
 
     def run_import(self, *options: str, without: str = "", login: str = "") -> Report:
         """Imports with the passwords of all BMCs but that of `without`. `login` replaces Ironic's password."""

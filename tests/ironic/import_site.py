@@ -11,6 +11,7 @@ from typing import Any
 import bcrypt
 import requests
 from testbed.checks import wait_until
+from testbed.cluster import Cluster
 from testbed.processes import Processes, run
 from testbed.redfish import SYSTEM, Bmc, Json, System
 from testbed.web import is_listening, reserve_port
@@ -98,6 +99,13 @@ class Api:
         self.session.trust_env = False
         self.session.auth = login
         self.session.headers["X-OpenStack-Ironic-API-Version"] = "latest"
+
+    @classmethod
+    def of_cluster(cls, cluster: Cluster) -> "Api":
+        api = cls(cluster.rest_url)
+        api.session.verify = str(cluster.ca_file)
+        api.session.cert = cluster.client_env["BESSEMER_CERTIFICATE_FILE"], cluster.client_env["BESSEMER_KEY_FILE"]
+        return api
 
     def call(self, method: str, path: str, body: object = None) -> Any:
         url = path if path.startswith(self.url) else f"{self.url}/v1/{path}"

@@ -51,6 +51,7 @@ user_domain_name = Default
 project_name = service
 project_domain_name = Default
 api_retry_interval = 1
+cafile = {ca_file}
 """
 
 
@@ -71,11 +72,12 @@ def network_info() -> Any:
 class Compute:
     """One compute service. `config_drives` maps an instance's UUID to the last ISO that the driver built for it."""
 
-    def __init__(self, home: Path, password: str, user: Any) -> None:
+    def __init__(self, home: Path, password: str, user: Any, ca_file: Path) -> None:
         """`password` is that of the service user `nova`. `user` is the connection of the instances' owner."""
         (home / "vendor_data.json").write_text(json.dumps(VENDOR_DATA))
         file = home / "nova.conf"
-        file.write_text(CONFIG.format(host=HOST, home=home, auth_url=os.environ["OS_AUTH_URL"], password=password))
+        auth_url = os.environ["OS_AUTH_URL"]
+        file.write_text(CONFIG.format(host=HOST, home=home, auth_url=auth_url, password=password, ca_file=ca_file))
         objects.register_all()
         config.parse_args(["nova"], default_config_files=[str(file)], configure_db=False, init_rpc=False)
         log.setup(config.CONF, "nova")

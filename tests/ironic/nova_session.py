@@ -47,7 +47,8 @@ class Cloud(Site):
         user = identity.create_user(name="nova", password=password, domain_id="default")
         identity.assign_project_role_to_user(identity.find_project("service"), user, identity.find_role("service"))
         self.bessemer = of_project("ironic", self.password, "service")
-        self.compute = Compute(self.home, password, self.admin)
+        self.bessemer.session.verify = str(cluster.ca_file)
+        self.compute = Compute(self.home, password, self.admin, cluster.ca_file)
         self.driver = self.compute.driver
 
     def enrol(self) -> str:

@@ -24,7 +24,6 @@ from pilot_site import (
     mac,
     states,
 )
-from testbed import web
 from testbed.checks import run_checks, wait_until
 from testbed.cluster import Cluster
 
@@ -173,7 +172,7 @@ def rest_orders_are_refused(pilot: Pilot) -> None:
         for rack in RACKS:
             change(pilot.bessemer, f"{rack}-n1", instance_info={"boot_iso": pilot.iso})
             for method, path, body in orders:
-                response = web.request(method, f"{pilot.bessemer.url}/v1/nodes/{rack}-{path}", body)
+                response = pilot.cluster.rest_response(method, f"/v1/nodes/{rack}-{path}", body)
                 # Ironic's clients retry after 409 and 503.
                 if response.status != 400 or b"observe_only" not in response.body:
                     wrong.append(f"{method} {rack}-{path} {body}: {response}")

@@ -152,12 +152,12 @@ class Pilot:
         cluster.env["PYTHONPATH"] = str(cluster.dir)
         ironic = Ironic(cluster, overrides=IRONIC_OVERRIDES + networking)
         cluster.write("ironic-password", ironic.password)
-        self.ironic, self.bessemer = ironic.api, Api(cluster.rest_url)
+        self.ironic, self.bessemer = ironic.api, Api.of_cluster(cluster)
         for name in STATES:
             self._enroll(name)
         concurrently(self._reach_state, STATES)
         self.bmcs[NO_MEDIA].system.media.clear()
-        change(self.ironic, DEAD, **{"driver_info/redfish_address": cluster.url("dead-bmc")})
+        change(self.ironic, DEAD, **{"driver_info/redfish_address": "http://" + cluster.address("dead-bmc")})
         self._start_cluster()
 
     def _enroll(self, name: str) -> None:
@@ -202,7 +202,7 @@ class Pilot:
 
     def attempt(self, command: str) -> Report:
         """Runs a `bessemer` command that may fail."""
-        env = self.cluster.client_env | {"BESSEMER_ACTOR": ACTOR}
+        env = self.cluster.client_env | self.cluster.certificate_env(ACTOR)
         result = self.cluster.run("bessemer", *shlex.split(command), env=env)
         report = Report(result.returncode, result.stdout + result.stderr)
         with open(os.environ.get("PILOT_TRANSCRIPT", os.devnull), "a") as transcript:

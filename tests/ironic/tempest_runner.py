@@ -168,7 +168,8 @@ def instrument(requests: collections.deque[str]) -> None:
 @contextlib.contextmanager
 def bessemer(home: pathlib.Path, log: pathlib.Path) -> Iterator[str]:
     """Runs `bessemer dev` and yields the URL of its REST API."""
-    with Cluster(directory=home) as cluster:
+    # `bessemer dev` configures itself, by default without TLS.
+    with Cluster(directory=home, tls=False) as cluster:
         (home / "dev.log").symlink_to(log.resolve())
         log.write_text("")
         cluster.start_dev()

@@ -194,7 +194,7 @@ class Machine(System):
         """Follows a conductor's iPXE script, and retries until one names something to boot."""
         for conductor in cycle(self._cluster.conductors):
             time.sleep(NETWORK_BOOT_SECONDS)
-            script, url = b"", self._cluster.url(f"{conductor}/http")
+            script, url = b"", "http://" + self._cluster.address(f"{conductor}/http")
             with suppress(OSError, HTTPException):
                 script = web.request("GET", f"{url}/v1/boot.ipxe?mac={self.board.mac}").body
             with self.lock:
@@ -223,7 +223,7 @@ class Machine(System):
         if self._services and self.equipment.has_python_agent:
             system = {"system_uuid": self.board.uuid, "serial_number": self.board.serial}
             disks = {str(self.slot(index)): disk for index, disk in enumerate(self.disks.values())}
-            self._agent = PythonAgent(self._services.rest_url, self.board.mac, system, disks)
+            self._agent = PythonAgent(self._services.rest_url, self._services.trust(), self.board.mac, system, disks)
         else:
             self._agent = AgentProcess(self._spawn_agent())
         self.running = Running.AGENT
@@ -237,6 +237,7 @@ class Machine(System):
             (state / "boot-token").write_bytes(self._token)
         options = [f"--api-url={self._cluster.url('api')}", f"--state-dir={state}", f"--steps-dir={state}/steps"]
         options += [f"--mac={self.board.mac}", f"--system-uuid={self.board.uuid}", "--rescue-program=/bin/true"]
+        options.append(f"--ca-file={self._cluster.ca_file}")
         for index, disk in enumerate(self.disks.values()):
             disk.attach(self.slot(index))
             options.append(f"--disk={self.slot(index)}")

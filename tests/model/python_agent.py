@@ -4,6 +4,7 @@ import base64
 import gzip
 import hashlib
 import json
+import ssl
 import threading
 from contextlib import ExitStack, suppress
 from http.client import HTTPException
@@ -31,8 +32,9 @@ class CommandError(Exception):
 class PythonAgent:
     """One boot of the agent. `disks` has the disks by their kernel names."""
 
-    def __init__(self, api_url: str, mac: str, system: Json, disks: dict[str, Disk]) -> None:
+    def __init__(self, api_url: str, trust: ssl.SSLContext, mac: str, system: Json, disks: dict[str, Disk]) -> None:
         self._api_url, self._mac, self._system, self._disks = api_url, mac, system, disks
+        self._trust = trust
         self._node: Json = {}
         self._token = ""
         self._is_stopped, self._is_connected = threading.Event(), threading.Event()
@@ -70,7 +72,7 @@ class PythonAgent:
 
     def _call(self, method: str, path: str, body: object = None) -> web.Response:
         self._await_network()
-        return web.request(method, self._api_url + path, body, HEADERS)
+        return web.request(method, self._api_url + path, body, HEADERS, self._trust)
 
     def _send_inventory(self) -> bool:
         inventory = {
@@ -117,7 +119,7 @@ class PythonAgent:
     def _write(self, image: Json, drive: str | None) -> Json:
         device = self._choose_root()
         try:
-            data = web.request("GET", image["urls"][0]).body
+            data = web.request("GET", image["urls"][0], tls=self._trust).body
         except (OSError, HTTPException) as error:
             raise CommandError(f"Download of image {image['id']} failed: {error}") from None
         with self._writing:

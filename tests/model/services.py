@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from testbed import web
 from testbed.checks import check
 from testbed.cluster import CACHE, Cluster
 from testbed.processes import kill
@@ -64,7 +63,8 @@ class Services(Cluster):
         sync = {"interval_seconds": interval, "recovery_seconds": 1, "force": self.equipment.forces_power}
         ipmi = {"ipmitool": str(Path(__file__).with_name("ipmitool"))}
         for conductor in self.conductors:
-            http = {"listen": self.address(f"{conductor}/http"), "ramdisk_dir": str(ramdisk)}
+            http = {"listen": self.address(f"{conductor}/http"), "ramdisk_dir": str(ramdisk), "insecure": True}
+            # Fast track is off, until the action `fast-track` enables it for a node.
             timers = {"fast_track": {"idle_seconds": IDLE_SECONDS}, "power_sync": sync}
             self._configure(conductor, {"http": http, "ipmi": ipmi, **timers})
         self.revive("api", CACHE)
@@ -97,7 +97,7 @@ class Services(Cluster):
 
     def request(self, method: str, path: str, body: object) -> Reply:
         """Sends a REST request that may be refused."""
-        response = web.request(method, self.rest_url + path, body)
+        response = self.rest_response(method, path, body)
         return self._traced(f"{method} {path} {json.dumps(body)}", Reply(response.status < 300, response.body.decode()))
 
     def status(self, node: str) -> Status:

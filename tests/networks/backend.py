@@ -46,7 +46,7 @@ class Backend(ABC):
         return {}
 
     def api_settings(self) -> Settings:
-        return {"rest_auth_strategy": "noauth"}
+        return {}
 
     def leftovers(self) -> list[str]:
         """Describes what the service still holds for service networks."""

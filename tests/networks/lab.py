@@ -11,7 +11,7 @@ from model.disks import image
 from model.machine import Running
 from model.server import serve
 from testbed.checks import Failure, check
-from testbed.cluster import Cluster
+from testbed.cluster import NO_FAST_TRACK, Cluster
 from testbed.processes import kill
 from testbed.redfish import Bmc
 from testbed.web import Response
@@ -45,12 +45,12 @@ class Lab(Cluster):
         self.backend = backend
         backend.launch()
         ramdisk = self._write_ramdisk()
-        tls, lease = {"insecure": True}, {"conductor_lease_milliseconds": LEASE_MILLISECONDS}
-        self.start("api", {}, tls=tls, **lease, **backend.api_settings())
-        self.start("image-cache", tls=tls)
+        self.start("api", {}, conductor_lease_milliseconds=LEASE_MILLISECONDS, **backend.api_settings())
+        self.start("image-cache")
         for conductor in self.conductors:
             http = {"listen": self.address(f"{conductor}/http"), "ramdisk_dir": str(ramdisk), "insecure": True}
-            self.start(conductor, {}, tls=tls, http=http, **backend.conductor_settings())
+            # The scenario `fast-track` enables it for its node.
+            self.start(conductor, {}, http=http, **NO_FAST_TRACK, **backend.conductor_settings())
         backend.wait()
         self.cli("cluster", "settings", *backend.prepare())
 

@@ -99,7 +99,7 @@ class WiredMachine(Machine):
         (state / "boot-token").write_bytes(self._token)
         options = [f"--api-url={self._cluster.url('api')}", f"--state-dir={state}", f"--steps-dir={state}/steps"]
         options += [f"--system-uuid={self.board.uuid}", f"--lldp-wait-seconds={LLDP_WAIT_SECONDS}"]
-        options += ["--rescue-program=/bin/true"]
+        options += ["--rescue-program=/bin/true", f"--ca-file={self._cluster.ca_file}"]
         for index, disk in enumerate(self.disks.values()):
             disk.attach(self.slot(index))
             options.append(f"--disk={self.slot(index)}")

@@ -2,7 +2,8 @@
 
     nova_driver.py spawn|destroy JOB
 
-JOB is a JSON object with the node's id, the Neutron port, the image, and the file with the users' password.
+JOB is a JSON object with the node's id, the Neutron port, the image, and the files with the
+users' password and the cluster's authority.
 """
 
 # Nova is not installed where mypy runs.
@@ -32,7 +33,7 @@ def main() -> None:
     tenant = openstack.connect(
         auth_url=os.environ["OS_AUTH_URL"], username="red", password=password, project_name="red", **domains
     )
-    compute = Compute(Path.cwd(), password, tenant)
+    compute = Compute(Path.cwd(), password, tenant, Path(job["ca_file"]))
     instance = compute.instance(job["node"], job["image_url"])
     instance.uuid = INSTANCE_ID
     port = job["port"]

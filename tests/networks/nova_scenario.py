@@ -51,12 +51,12 @@ def _attach_as_project(lab: Lab, neutron: NeutronWithKeystone, machine: WiredMac
         "a port on a service network": on_service_network,
     }
     for what, vif in foreign.items():
-        response = web.request("POST", url, {"id": vif}, headers)
+        response = web.request("POST", url, {"id": vif}, headers, lab.trust())
         check(400 <= response.status < 500, f"attaching {what}: status {response.status}: {response.body!r}")
         check(not lab.network(machine).get("vifs"), f"{what} was attached")
     neutron.call("DELETE", f"ports/{on_service_network}")
     for method, target, body in ("POST", url, {"id": own}), ("DELETE", f"{url}/{own}", None):
-        response = web.request(method, target, body, headers)
+        response = web.request(method, target, body, headers, lab.trust())
         check(response.status == 204, f"{method} of the project's own port: {response.status}: {response.body!r}")
 
 
@@ -68,6 +68,7 @@ def _drive(lab: Lab, neutron: NeutronWithKeystone, machine: WiredMachine, vif: s
         "port": neutron.port(vif),
         "image_url": url,
         "image_checksum": checksum,
+        "ca_file": str(lab.ca_file),
         "password_file": str(neutron.keystone.password_file),
     }
     script = Path(__file__).with_name("nova_driver.py")

@@ -1,6 +1,5 @@
 """A member that accepts the provider's tokens, and the provider's users and clients."""
 
-import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -31,11 +30,11 @@ USERS = {
 
 class Lab(Cluster):
     def __init__(self) -> None:
-        super().__init__(tls=True)
+        super().__init__()
         self.dashboard = self.url("dashboard")
-        self._ca_file = self.client_env["BESSEMER_CA_FILE"]
+        self._ca_file = str(self.ca_file)
         # It has no client certificate, so only a token can authenticate a request.
-        self._trust = ssl.create_default_context(cafile=self._ca_file)
+        self._trust = self.trust()
 
     def launch(self, package: Path) -> None:
         self.provider = Provider(self, package, self._certificate("image-cache", "provider", "--host", self.host))
@@ -45,7 +44,6 @@ class Lab(Cluster):
             self.provider.add_user(user, groups)
         for client in CONFIDENTIAL, PUBLIC:
             self.provider.add_client(client, f"{self.dashboard}/sign-in/provider/back")
-        self.write("secret-keys", self.cli("secrets", "key"))
         self._start_as(CONFIDENTIAL)
 
     @contextmanager
@@ -102,6 +100,6 @@ class Lab(Cluster):
         oidc |= {"scopes": ["openid"], "roles": ROLES}
         if client.secret:
             oidc["client_secret_file"] = self.write("client-secret", f"{client.secret}\n")
-        self.start("api", dashboard_listen=self.address("dashboard"), secret_keys_file="secret-keys", oidc=oidc)
+        self.start("api", dashboard_listen=self.address("dashboard"), oidc=oidc)
         self.wait_until(lambda: web.is_listening(self.port("dashboard")), "the dashboard to listen")
         self.wait_until(lambda: self.cli("node", "list", "-o", "json"), "a leader")

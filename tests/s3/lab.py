@@ -21,7 +21,7 @@ class Lab(Cluster):
         # The output of every command, for the search for secrets.
         self.outputs: list[str] = []
         self._numbers = count(1)
-        super().__init__(tls=True)
+        super().__init__()
 
     def launch(self) -> None:
         tls = self._certificate("image-cache", "store", "--host", self.host)
@@ -32,7 +32,6 @@ class Lab(Cluster):
             # On a busy host, a conductor can miss a lease of the default length.
             api={"conductor_lease_milliseconds": 30_000},
             cache={"s3": s3, "http": {"ca_file": tls["ca_file"]}},
-            conductor={"logs": {"dir": str(self.dir / "operation-logs")}},
         )
 
     def run(self, program: str | Path, *words: object, env: Mapping[str, str] = {}) -> subprocess.CompletedProcess[str]:

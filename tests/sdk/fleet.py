@@ -4,7 +4,9 @@ import os
 import signal
 import struct
 from pathlib import Path
+from typing import Any
 
+import grpc
 from testbed.cluster import Cluster
 from testbed.processes import kill
 
@@ -21,6 +23,17 @@ class Fleet(Cluster):
     @property
     def urls(self) -> list[str]:
         return [self.url(member) for member in self.members]
+
+    @property
+    def credentials(self) -> grpc.ChannelCredentials:
+        """An admin's certificate."""
+        files = [Path(self.client_env[f"BESSEMER_{it}_FILE"]).read_bytes() for it in ("CA", "KEY", "CERTIFICATE")]
+        return grpc.ssl_channel_credentials(*files)
+
+    @property
+    def options(self) -> dict[str, Any]:
+        """The usual arguments of either client."""
+        return {"credentials": self.credentials, "timeout": SECONDS}
 
     def leader(self, client: Client) -> str:
         leader_id = 0

@@ -9,7 +9,7 @@ from bessemer import AsyncClient, Client, Refused
 from bessemer.v1 import allocation_pb2 as pb
 from bessemer.v1.node_pb2 import GetNodeRequest
 
-from .clients import SECONDS, ClientCase, Driven
+from .clients import ClientCase, Driven
 from .fleet import Fleet, available_node
 
 HOUR = 3600
@@ -24,11 +24,11 @@ class Groups(ClientCase):
     def setUpClass(cls):
         cls.fleet = cls.enterClassContext(Fleet())
         cls.fleet.start_all()
-        with Client(cls.fleet.urls, timeout=SECONDS) as client:
+        with Client(cls.fleet.urls, **cls.fleet.options) as client:
             cls.racks = {available_node(client, "gpu", rack=rack).metadata.id: rack for rack in "aaabbc"}
 
     def setUp(self):
-        self.client = self.connect(self.fleet.urls)
+        self.client = self.connect(self.fleet.urls, credentials=self.fleet.credentials)
         self.service = self.client.allocations
 
     def tearDown(self):
@@ -118,14 +118,14 @@ class AsyncGroups(Groups):
 class CompetingJobs(unittest.TestCase):
     def test_allocate_never_splits_the_nodes_across_a_leader_failure(self):
         self.stop, self.granted, self.refusals = threading.Event(), [], []
-        with Fleet(members=3) as fleet, Client(fleet.urls, timeout=SECONDS) as client:
+        with Fleet(members=3) as fleet, Client(fleet.urls, **fleet.options) as client:
             fleet.start_all()
             for _ in range(6):
                 available_node(client, "gpu")
             leader = fleet.leader(client)
             urls = sorted(fleet.urls, key=lambda url: url != fleet.url(leader))
             # One job talks to the leader, and the other to a follower.
-            clients = Client(urls, timeout=SECONDS), Driven(AsyncClient(urls[::-1], timeout=SECONDS))
+            clients = Client(urls, **fleet.options), Driven(AsyncClient(urls[::-1], **fleet.options))
             with ThreadPoolExecutor() as pool:
                 jobs = [pool.submit(self.job, fleet.enter_context(it).allocations) for it in clients]
                 try:

@@ -2,7 +2,6 @@
 
 import unittest
 import uuid
-from pathlib import Path
 
 import grpc
 
@@ -19,15 +18,14 @@ from .fleet import MIB, Fleet, available_node
 
 def setUpModule():
     global fleet
-    fleet = unittest.enterModuleContext(Fleet(tls=True))
+    fleet = unittest.enterModuleContext(Fleet())
     (fleet.dir / "shared").mkdir()
     fleet.start_all(cache={"file_roots": [str(fleet.dir / "shared")]})
 
 
 class RealCluster(ClientCase):
     def setUp(self):
-        files = [Path(fleet.client_env[f"BESSEMER_{it}_FILE"]).read_bytes() for it in ("CA", "KEY", "CERTIFICATE")]
-        self.client = self.connect(fleet.urls, credentials=grpc.ssl_channel_credentials(*files))
+        self.client = self.connect(fleet.urls, credentials=fleet.credentials)
         self.filter = pb.NodeFilter(resource_class=f"class-{uuid.uuid4()}")
 
     def create(self, traits=(), **extra):

@@ -18,7 +18,8 @@ DEPLOYED = {"deploying", "wait call-back", "active"}
 
 class Controller(unittest.TestCase):
     def test_controller_keeps_the_count_and_never_exceeds_it(self):
-        with Fleet(members=3) as fleet, Client(fleet.urls, timeout=SECONDS) as client:
+        # The example takes no credentials.
+        with Fleet(members=3, tls=False) as fleet, Client(fleet.urls, timeout=SECONDS) as client:
             self.fleet, self.client, self.image = fleet, client, fleet.image()
             fleet.start_all()
             # Allocations take the oldest node first, so this one is certain to be deployed.

@@ -15,9 +15,9 @@ class FrozenMember(unittest.TestCase):
     def test_streams_fail_over(self):
         with Fleet(members=3) as fleet, ThreadPoolExecutor(4) as pool:
             fleet.start_all()
-            writer = fleet.enter_context(Client(fleet.urls[1:], timeout=SECONDS))
+            writer = fleet.enter_context(Client(fleet.urls[1:], **fleet.options))
             writer.nodes.CreateNode(CreateNodeRequest(spec={"driver": "fake"}))
-            clients = Client(fleet.urls, timeout=SECONDS), Driven(AsyncClient(fleet.urls, timeout=SECONDS))
+            clients = Client(fleet.urls, **fleet.options), Driven(AsyncClient(fleet.urls, **fleet.options))
             watches = [fleet.enter_context(it).watch(types=["node.created"], timeout=SECONDS) for it in clients]
 
             fleet.freeze(fleet.members[0])

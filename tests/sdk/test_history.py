@@ -5,7 +5,6 @@ import shutil
 import sys
 import unittest
 import uuid
-from pathlib import Path
 
 import grpc
 import nats
@@ -34,15 +33,14 @@ def cli_tip(fleet, *options):
 
 def example(fleet, *options):
     program = REPOSITORY / "sdk/python/examples/verify_history.py"
-    return fleet.run(sys.executable, program, fleet.urls[0], "checkpoint", *options)
+    return fleet.run(sys.executable, program, fleet.urls[0], "checkpoint", "--ca", fleet.ca_file, *options)
 
 
 class WatchedHistory(ClientCase):
     @classmethod
     def setUpClass(cls):
-        cls.fleet = cls.enterClassContext(Fleet(tls=True))
+        cls.fleet = cls.enterClassContext(Fleet())
         cls.fleet.start_all()
-        cls.authority = Path(cls.fleet.client_env["BESSEMER_CA_FILE"])
 
     def setUp(self):
         self.admin = self.login("--role=admin")
@@ -52,7 +50,7 @@ class WatchedHistory(ClientCase):
         return self.fleet.json("token", "issue", f"user-{uuid.uuid4().hex}", *options)["token"]
 
     def login(self, *options):
-        credentials = grpc.ssl_channel_credentials(self.authority.read_bytes())
+        credentials = grpc.ssl_channel_credentials(self.fleet.ca_file.read_bytes())
         return self.connect(self.fleet.urls, credentials=credentials, token=self.token(*options))
 
     def test_verify_as_auditor_agrees_with_the_cli_and_resumes(self):
@@ -87,7 +85,7 @@ class WatchedHistory(ClientCase):
     def test_example_saves_a_checkpoint_only_for_an_auditor(self):
         for role, status in ("reader", 2), ("auditor", 0):
             token = self.fleet.write("token", self.token(f"--role={role}"))
-            result = example(self.fleet, "--ca", self.authority, "--token-file", token)
+            result = example(self.fleet, "--token-file", token)
             self.assertEqual(result.returncode, status, result.stderr)
             self.assertEqual((self.fleet.dir / "checkpoint").exists(), status == 0)
 
@@ -98,7 +96,7 @@ class AsyncWatchedHistory(WatchedHistory):
 
 class RestoredHistory(unittest.TestCase):
     def test_verify_rejects_a_checkpoint_that_a_restore_lost(self):
-        with Fleet() as fleet, Client(fleet.urls, timeout=SECONDS) as client:
+        with Fleet() as fleet, Client(fleet.urls, **fleet.options) as client:
             fleet.start("api")
             client.chassis.CreateChassis(CreateChassisRequest())
             kept = client.verify_history().tip
@@ -127,7 +125,8 @@ class PublishedHistory(ClientCase):
         fleet.wait_until(lambda: web.is_listening(fleet.port("nats")), "NATS to listen")
         fleet.start("api")
         fleet.start("conductor", nats={"url": self.url})
-        self.client = self.connect(fleet.urls)
+        self.token = fleet.write("token", fleet.issue_token("audrey", "auditor"))
+        self.client = self.connect(fleet.urls, credentials=fleet.credentials)
         create(self.client, rack="original")
         create(self.client, large="x" * MAX_PAYLOAD)
         fleet.wait_until(lambda: self.jetstream(lambda it: it.streams_info()), "the stream")
@@ -140,7 +139,7 @@ class PublishedHistory(ClientCase):
         return asyncio.run(run())
 
     def verify(self, status, text, idle_seconds=SECONDS):
-        result = example(self.fleet, "--nats", self.url, "--idle-seconds", idle_seconds)
+        result = example(self.fleet, "--token-file", self.token, "--nats", self.url, "--idle-seconds", idle_seconds)
         self.assertEqual(result.returncode, status, result.stderr)
         self.assertRegex(result.stdout + result.stderr, text)
 

@@ -43,7 +43,8 @@ class Lab(ExitStack):
         self.hosts: list[Host] = []
         self.servers: list[Server] = []
         # It starts no services here. The machines run their agents through it.
-        self._processes = Cluster(directory=Path("/run/lab"))
+        # It starts no service, only the hosts and machines. `bessemer init` makes the site's keys.
+        self._processes = Cluster(directory=Path("/run/lab"), tls=False)
         self.dir = self._processes.dir
         self.free_addresses = iter(network.HOSTS)
         self._failed: list[str] = []

@@ -27,13 +27,19 @@ TARGET = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target")
 BIN = Path(os.environ.get("BESSEMER_BIN") or TARGET / "debug").resolve()
 CACHE = "image-cache"
 REST_RETRY_SECONDS = 30
+LOST_CONNECTION = ConnectionError, TimeoutError, IncompleteRead, ssl.SSLEOFError, ssl.SSLZeroReturnError
 
 Settings = Mapping[str, object]
 DEFAULTS: Settings = {}
+# For a conductor whose machines must boot for each operation, and be powered off after it.
+NO_FAST_TRACK: Settings = {"fast_track": {"enabled": False}}
 
 
 class Cluster(Processes):
     """The services `api`, `conductor` and `image-cache`; or `api-1`, `api-2`, ... for several.
+
+    It is configured as by `bessemer init`: with TLS, logins, sealed secrets, signed image URLs and
+    fast track. With `tls=False` it has none of these. Its own calls use an admin's certificate.
 
     Closing it kills every descendant of this process, so only one may be open at a time.
     """
@@ -47,7 +53,7 @@ class Cluster(Processes):
         conductors: int = 1,
         host: str = web.LOOPBACK,
         ports: Mapping[str, int] = {},
-        tls: bool = False,
+        tls: bool = True,
     ) -> None:
         check((programs / "bessemer").is_file(), f"{programs}/bessemer not found: build it or set BESSEMER_BIN")
         super().__init__(directory)
@@ -60,7 +66,10 @@ class Cluster(Processes):
         self.client_env: dict[str, str] = {}
         self._ports = dict(ports)
         self._configs: dict[str, Settings] = {}
+        self.ca_file = self.dir / "pki/ca.pem"
         self._tls = self._create_pki() if tls else None
+        if tls:
+            self._create_keys()
         self.client_env["BESSEMER_API"] = ",".join(map(self.url, self.members))
         self.rest_url = self.url(f"{self.members[0]}/http")
 
@@ -82,15 +91,18 @@ class Cluster(Processes):
 
     def config(self, service: str) -> dict[str, object]:
         """Returns the configuration that a test's settings are merged into, by top-level key."""
-        listen, http, data = self.address(service), self.address(f"{service}/http"), str(self.dir / service)
-        if service == CACHE:
-            return {"data_dir": data, "grpc_listen": listen, "http_listen": http}
-        shared: dict[str, object] = {"listen": listen, "image_caches": [self.url(CACHE)]}
-        if service in self.conductors:
-            fake = {"machines_dir": str(self.dir / "machines"), "agent_program": str(self.programs / "bessemer-agent")}
-            return shared | {"id": service, "api_urls": list(map(self.url, self.members)), "fake": fake}
-        peers = [{"id": self.member_id(member), "address": self.address(member)} for member in self.members]
-        return shared | {"member_id": self.member_id(service), "members": peers, "data_dir": data, "rest_listen": http}
+        return self._minimal_config(service) | (self._site_config(service) if self._tls else {})
+
+    def trust(self) -> ssl.SSLContext:
+        """Returns a context that trusts the cluster's authority, and has no client certificate."""
+        return ssl.create_default_context(cafile=self.ca_file)
+
+    def issue_token(self, name: str, role: str = "admin") -> str:
+        return str(self.json("token", "issue", name, f"--role={role}")["token"])
+
+    def certificate_env(self, name: str) -> dict[str, str]:
+        """Returns the variables with which `bessemer` logs in as the admin `name`."""
+        return {f"BESSEMER_{key.upper()}": path for key, path in self._certificate("admin", name).items()}
 
     def member_id(self, member: str) -> int:
         return self.members.index(member) + 1
@@ -147,6 +159,10 @@ class Cluster(Processes):
     def state(self, node: str) -> str:
         return str(self.json("node", "show", node)["status"]["provision_state"])
 
+    def rest_response(self, method: str, path: str, body: object = None) -> web.Response:
+        """Sends a REST request to the first member, once. It may be refused."""
+        return web.request(method, self.rest_url + path, body, tls=self._tls)
+
     def rest(self, method: str, path: str, body: object = None, members: Sequence[str] = ()) -> Any:
         """Sends a REST request that must succeed.
 
@@ -158,7 +174,7 @@ class Cluster(Processes):
             for member in members or self.members:
                 try:
                     response = web.request(method, self.url(f"{member}/http") + path, body, headers, self._tls)
-                except (ConnectionError, TimeoutError, IncompleteRead) as error:
+                except LOST_CONNECTION as error:
                     problem = f"{method} {path} on {member}: {error!r}"
                     continue
                 if response.status < 300:
@@ -167,6 +183,30 @@ class Cluster(Processes):
                 check(response.status == 503, problem)
             check(time.monotonic() < deadline, problem)
             time.sleep(0.1)
+
+    def _minimal_config(self, service: str) -> dict[str, object]:
+        listen, http, data = self.address(service), self.address(f"{service}/http"), str(self.dir / service)
+        if service == CACHE:
+            return {"data_dir": data, "grpc_listen": listen, "http_listen": http}
+        shared: dict[str, object] = {"listen": listen, "image_caches": [self.url(CACHE)]}
+        if service in self.conductors:
+            fake = {"machines_dir": str(self.dir / "machines"), "agent_program": str(self.programs / "bessemer-agent")}
+            return shared | {"id": service, "api_urls": list(map(self.url, self.members)), "fake": fake}
+        peers = [{"id": self.member_id(member), "address": self.address(member)} for member in self.members]
+        return shared | {"member_id": self.member_id(service), "members": peers, "data_dir": data, "rest_listen": http}
+
+    def _site_config(self, service: str) -> dict[str, object]:
+        """Follows services/host/src/plan/templates.rs and deploy/debian/units."""
+        config: dict[str, object] = {"metrics_listen": self.address(f"{service}/metrics")}
+        url_key = str(self.dir / "url-key")
+        if service == CACHE:
+            return config | {"url_key_files": [url_key]}
+        config["secret_keys_file"] = str(self.dir / "secret-keys")
+        if service in self.conductors:
+            logs = {"dir": str(self.dir / service / "operation-logs")}
+            return config | {"signed_urls": {"key_file": url_key}, "fast_track": {"enabled": True}, "logs": logs}
+        dashboard = self.address(f"{service}/dashboard")
+        return config | {"token_file": str(self.dir / "tokens"), "dashboard_listen": dashboard}
 
     def _configure(self, service: str, settings: Settings) -> None:
         config = self.config(service)
@@ -192,17 +232,21 @@ class Cluster(Processes):
 
     def _create_pki(self) -> ssl.SSLContext:
         self.cli("pki", "init", "--dir=pki")
-        files = self._certificate("admin", "test")
-        self.client_env |= {f"BESSEMER_{key.upper()}": path for key, path in files.items()}
-        context = ssl.create_default_context(cafile=files["ca_file"])
-        context.load_cert_chain(files["certificate_file"], files["key_file"])
+        self.client_env |= self.certificate_env("test")
+        context = self.trust()
+        context.load_cert_chain(self.client_env["BESSEMER_CERTIFICATE_FILE"], self.client_env["BESSEMER_KEY_FILE"])
         return context
+
+    def _create_keys(self) -> None:
+        self.write("secret-keys", self.cli("secrets", "key"))
+        self.write("url-key", f"{os.urandom(32).hex()}\n")
+        self.write("tokens", "")
 
     def _certificate(self, role: str, name: object, *options: str) -> dict[str, str]:
         stem = f"{self.dir}/pki/{role}-{name}"
         if not Path(f"{stem}.pem").exists():
             self.cli("pki", "issue", role, name, "--dir=pki", *options)
-        return {"certificate_file": f"{stem}.pem", "key_file": f"{stem}-key.pem", "ca_file": f"{self.dir}/pki/ca.pem"}
+        return {"certificate_file": f"{stem}.pem", "key_file": f"{stem}-key.pem", "ca_file": str(self.ca_file)}
 
 
 def _names(kind: str, count: int) -> list[str]:

@@ -44,6 +44,8 @@ class Processes(ExitStack):
         self.dir = directory or Path(self.enter_context(tempfile.TemporaryDirectory(prefix="bessemer-test-")))
         self.dir.mkdir(parents=True, exist_ok=True)
         self.env = {"PATH": os.environ["PATH"] + ":/usr/sbin:/sbin", "HOME": str(self.dir), "NO_COLOR": "1"}
+        # The threading of a large host, whatever the processors of this one.
+        self.env["TOKIO_WORKER_THREADS"] = os.environ.get("TOKIO_WORKER_THREADS") or "4"
         self._servers: dict[str, Process] = {}
         self._log_offsets: dict[str, int] = {}
         self.push(self._print_logs)

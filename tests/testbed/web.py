@@ -28,9 +28,11 @@ class Response:
 def request(
     method: str, url: str, body: object = None, headers: Mapping[str, str] = {}, tls: ssl.SSLContext | None = None
 ) -> Response:
-    host = urlsplit(url).netloc
+    """`tls` applies only to an https URL."""
+    scheme, host, *_ = urlsplit(url)
     content = None if body is None else json.dumps(body).encode()
-    with closing(HTTPSConnection(host, timeout=60, context=tls) if tls else HTTPConnection(host, timeout=60)) as client:
+    client = HTTPSConnection(host, timeout=60, context=tls) if scheme == "https" else HTTPConnection(host, timeout=60)
+    with closing(client):
         client.request(method, url.partition(host)[2], content, {**HEADERS, **headers})
         response = client.getresponse()
         return Response(response.status, response.read())

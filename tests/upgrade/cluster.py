@@ -17,6 +17,10 @@ class RollingCluster(Cluster):
         # Simulated machines start the agent through this link, which stands in for the ramdisk.
         self._agent = self.dir / "bessemer-agent"
 
+    def config(self, service: str) -> dict[str, object]:
+        # Releases up to 0.2.0 refuse this table.
+        return {key: value for key, value in super().config(service).items() if key != "logs"}
+
     def start_old(self) -> None:
         self.images.mkdir()
         self._agent.symlink_to(self.old / "bessemer-agent")
@@ -60,6 +64,10 @@ class RollingCluster(Cluster):
 
     def is_leader(self, member: str) -> bool:
         return int(self.json("cluster", "status")["status"].get("leader_id", 0)) == self.member_id(member)
+
+    def leader(self) -> str:
+        """During an election, returns the first member."""
+        return next(filter(self.is_leader, self.members), self.members[0])
 
     def transfer_leader(self, member: str) -> None:
         self.cli("cluster", "transfer-leader", self.member_id(member))

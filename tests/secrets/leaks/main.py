@@ -29,7 +29,7 @@ def main() -> int:
     if options.keep and options.keep.exists():
         parser.error(f"{options.keep} exists")
     report = Report()
-    with Cluster(directory=options.keep and options.keep.resolve(), tls=True) as cluster:
+    with Cluster(directory=options.keep and options.keep.resolve()) as cluster:
         site = Site(cluster)
         try:
             test(site, report)

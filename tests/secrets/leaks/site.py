@@ -59,8 +59,6 @@ class Site:
         for name in "files/live.iso", "ramdisk/vmlinuz", "ramdisk/initramfs.zst", "ramdisk/loaders/esp.img":
             (cluster.dir / name).write_bytes(disk(name))
         cluster.write("ramdisk/cmdline", "quiet")
-        keys = {"secret_keys_file": str(cluster.dir / cluster.write("secret-keys", cluster.cli("secrets", "key")))}
-        metrics = {service: {"metrics_listen": cluster.address(f"{service}/metrics")} for service in SERVICES}
         fake = {
             "machines_dir": str(cluster.dir / "machines"),
             "agent_program": str(cluster.programs / "bessemer-agent"),
@@ -74,9 +72,9 @@ class Site:
         logs = {"dir": str(self.logs_dir)}
         cluster.env["BESSEMER_LOG"] = "info,bessemer=debug"
         cluster.start_all(
-            api=keys | metrics["api"] | api,
-            cache=metrics[CACHE] | {"file_roots": [str(cluster.dir / "files")]},
-            conductor=keys | metrics["conductor"] | {"fake": fake, "http": http, "nats": nats, "logs": logs},
+            api=api,
+            cache={"file_roots": [str(cluster.dir / "files")]},
+            conductor={"fake": fake, "http": http, "nats": nats, "logs": logs},
         )
         del cluster.env["BESSEMER_LOG"]
 
