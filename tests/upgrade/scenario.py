@@ -5,6 +5,7 @@ import time
 import checks
 from cluster import RollingCluster
 from load import Load
+from logins import SealedLogins
 from machines import Deployer, prepare_image
 from testbed.checks import check, wait_until
 from testbed.cluster import CACHE
@@ -34,6 +35,7 @@ class Scenario:
             Deployer("new-cli-machine", "52:54:00:00:00:02", images, cluster, cluster.new),
         ]
         self._load = Load([*self._writers, *self._deployers])
+        self._logins = SealedLogins(cluster)
 
     def run(self, expected_level: int | None) -> None:
         """Upgrades under load, verifies the result and stops the cluster."""
@@ -109,6 +111,7 @@ class Scenario:
             self._cluster.transfer_leader(leader)
         earliest_end = time.monotonic() + MIN_STAGE_SECONDS
         goals = {client: client.completed + MIN_STAGE_OPERATIONS for client in self._load.clients}
+        self._logins.seal()
 
         def is_done() -> bool:
             self._check()
@@ -124,6 +127,7 @@ class Scenario:
     def _verify(self, old_level: int, old_tip: str) -> None:
         for deployer in self._deployers:
             deployer.verify()
+        self._logins.verify()
         # Conductors write events too, so the tip is stable only once they have stopped.
         for name in self._cluster.conductors:
             self._cluster.stop_conductor(name)
@@ -134,5 +138,6 @@ class Scenario:
         slowest = max(writer.slowest_seconds for writer in self._writers)
         print(f"writes         {writes}; none failed or lost; slowest {slowest:.1f} s")
         print(f"deployments    {sum(each.completed for each in self._deployers)}; every disk matched its image")
+        print(f"passwords      {self._logins.count} sealed; every BMC accepted its own")
         print(f"feature level  {old_level} before, {self._cluster.feature_level()} after")
         print(f"chain tip      {tip} on every member")
