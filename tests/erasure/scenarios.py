@@ -7,7 +7,6 @@ import json
 import os
 import re
 import sys
-from pathlib import Path
 
 from server import MARKER, NODE, Json, Medium, Server
 from testbed.checks import check, wait_until
@@ -15,7 +14,6 @@ from testbed.vm import suite
 from testbed.vm.qemu import BOOT_SECONDS
 from testbed.vm.tpm import Tpm
 
-HERE = Path(__file__).resolve().parent
 VIRTIO, SCSI, SATA = "virtio-blk-pci", "scsi-hd,bus=scsi.0", "ide-hd,bus=ide.0"
 NV_INDEX = "0x1500016"
 
@@ -278,4 +276,4 @@ def tpm(server: Server) -> None:
 
 if __name__ == "__main__":
     scenarios = [media, unerasable, arrays, missing_driver, tpm]
-    sys.exit(suite.main("erasure", __doc__, scenarios, ["--step-plugin", HERE / "list-arrays"], Server))
+    sys.exit(suite.main("erasure", __doc__, scenarios, Server))

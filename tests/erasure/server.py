@@ -60,7 +60,7 @@ class Server:
         self.lab, self._ramdisk = lab, ramdisk
         self.hardware = ["-device", "virtio-scsi-pci,id=scsi"]
         # The timer check fails on a busy host, and QEMU reports spurious errors with SATA queuing.
-        self.kernel_arguments = ["no_timer_check", "libata.force=noncq", "bessemer.lldp_wait=0"]
+        self.kernel_arguments = ["libata.force=noncq"]
         self.tpm: Tpm | None = None
         self.media: list[Medium] = []
         self.machine = Machine(lab, "bios", tap(lab, "lan", MAC, f"{HOST}/24"))
@@ -68,11 +68,11 @@ class Server:
         lab.dhcp("dhcp-range=10.77.0.100,10.77.0.100")
         bmc = Bmc(lab, CallbackSystem(self._power_on, self.machine.power_off, "Legacy"))
 
-        self.cluster = cluster = lab.enter_context(Cluster(directory=lab.dir / "cluster", host=HOST, tls=True))
+        self.cluster = cluster = lab.enter_context(Cluster(directory=lab.dir / "cluster", host=HOST))
         cluster.cli_seconds += BOOT_SECONDS
         http = {"listen": cluster.address("conductor/http"), "ramdisk_dir": str(ramdisk), "insecure": True}
         # Fast track saves a boot after each successful operation.
-        cluster.start_all(conductor={"http": http, "fast_track": {"enabled": True}})
+        cluster.start_all(conductor={"http": http})
         driver = ["--driver=redfish", "--boot-interface=ipxe"]
         info = [f"--driver-info=redfish_{it}" for it in (f"address={bmc.url}", "username=test", "password=test")]
         cluster.cli("node", "create", f"--name={NODE}", f"--port={MAC}", *driver, *info)

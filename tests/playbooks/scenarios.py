@@ -14,11 +14,12 @@ from pathlib import Path
 
 from testbed import web
 from testbed.checks import Failure, check
-from testbed.cluster import BIN, REPOSITORY, TARGET, Cluster
+from testbed.cluster import NO_FAST_TRACK, REPOSITORY, Cluster
 from testbed.processes import output, run
 from testbed.redfish import Bmc, CallbackSystem
 from testbed.vm.lab import Lab
 from testbed.vm.qemu import Machine, cd, tap
+from testbed.vm.ramdisks import PACKAGES, Ramdisks
 
 HERE = Path(__file__).resolve().parent
 MAC, HOST, GUEST = "52:54:00:77:00:01", "10.77.0.1", "10.77.0.100"
@@ -42,16 +43,12 @@ def digest(path: Path) -> str:
 
 
 def build(directory: Path, cache: Path) -> None:
-    """Makes playbooks/, ramdisk/ and images/. The last two are reused if they exist."""
+    """Makes playbooks/ and images/. The images are reused if they exist."""
     ironic = environment(f"playbooks-{IRONIC}", "--no-deps", "--no-compile", f"ironic=={IRONIC}").parent
     (stock,) = ironic.glob("lib/*/site-packages/ironic/drivers/modules/ansible/playbooks")
     shutil.copytree(stock, directory / "playbooks", dirs_exist_ok=True)
     shutil.copy(HERE / "poweroff.yaml", directory / "playbooks")
-    ramdisk, images = directory / "ramdisk", directory / "images"
-    if not (ramdisk / "SHA256SUMS").exists():
-        paths: list[str | Path] = ["--agent", BIN / "bessemer-agent", "--cache", cache, "--output", ramdisk]
-        options = "--ansible --no-nic-firmware --compression 1 --append bessemer.lldp_wait=0".split()
-        run(REPOSITORY / "deploy/ramdisk/build", *paths, *options, seconds=SECONDS)
+    images = directory / "images"
     if not (images / "os-bios.qcow2").exists():
         run(REPOSITORY / "tests/e2e-vm/os/build", cache, images, seconds=SECONDS)
         run(HERE / "build-partition-image", cache, images, seconds=SECONDS)
@@ -82,7 +79,7 @@ class SensingSystem(CallbackSystem):
 class Site:
     """A cluster with TLS, and a machine with a protected disk (sda) and a root disk (vda)."""
 
-    def __init__(self, lab: Lab, builds: Path, ansible: Path) -> None:
+    def __init__(self, lab: Lab, builds: Path, ramdisk: Path, ansible: Path) -> None:
         self.lab, self.images = lab, builds / "images"
         self.protected = lab.dir / "protected.raw"
         self.protected.write_bytes(os.urandom(256 * MIB))
@@ -98,11 +95,13 @@ class Site:
         self.bmc = Bmc(lab, SensingSystem(lab, self.machine))
         lab.dhcp(f"dhcp-range={GUEST},{GUEST}")
 
-        self.cluster = cluster = lab.enter_context(Cluster(directory=lab.dir / "cluster", host=HOST, tls=True))
+        self.cluster = cluster = lab.enter_context(Cluster(directory=lab.dir / "cluster", host=HOST))
         cluster.cli_seconds += SECONDS
-        http = {"listen": cluster.address("conductor/http"), "ramdisk_dir": f"{builds}/ramdisk", "insecure": True}
+        http = {"listen": cluster.address("conductor/http"), "ramdisk_dir": str(ramdisk), "insecure": True}
         playbooks = {"playbooks_dir": f"{builds}/playbooks", "ansible_playbook": f"{ansible}/ansible-playbook"}
-        cluster.start_all(cache={"file_roots": [str(self.images)]}, conductor={"http": http, "ansible": playbooks})
+        # The scenarios test the playbooks that shut the machine down.
+        conductor = {"http": http, "ansible": playbooks, **NO_FAST_TRACK}
+        cluster.start_all(cache={"file_roots": [str(self.images)]}, conductor=conductor)
 
     def enroll(self, *options: str) -> None:
         """Makes node `vm` manageable."""
@@ -212,16 +211,18 @@ def main() -> int:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help="default: all")
-    parser.add_argument("--cache", type=Path, default=TARGET / "tmp/debian-packages", metavar="DIR")
+    parser.add_argument("--cache", type=Path, default=PACKAGES, metavar="DIR")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep logs and builds here, and reuse the builds")
     arguments = parser.parse_args()
     if unknown := set(arguments.scenarios) - set(SCENARIOS):
         parser.error(f"unknown scenarios: {', '.join(unknown)}")
 
     failed = False
-    with tempfile.TemporaryDirectory(prefix="bessemer-playbooks-") as temporary:
+    ramdisks = Ramdisks(arguments.cache.resolve())
+    with ramdisks, tempfile.TemporaryDirectory(prefix="bessemer-playbooks-") as temporary:
         directory = (arguments.keep or Path(temporary)).resolve()
-        build(directory / "builds", arguments.cache.resolve())
+        build(directory / "builds", ramdisks.packages)
+        ramdisk = ramdisks.get("--ansible --no-nic-firmware --append bessemer.lldp_wait=0".split())
         for name in arguments.scenarios or SCENARIOS:
             scenario, core = SCENARIOS[name]
             # The lab's network does not reach PyPI.
@@ -230,7 +231,7 @@ def main() -> int:
             start, result = time.monotonic(), "ok"
             try:
                 with Lab(directory / name) as lab:
-                    scenario(Site(lab, directory / "builds", ansible))
+                    scenario(Site(lab, directory / "builds", ramdisk, ansible))
             except (Failure, subprocess.TimeoutExpired) as failure:
                 failed, result = True, "FAILED"
                 print(failure)

@@ -17,7 +17,5 @@ SCENARIOS = [
     virtual.proxy_and_console,
     virtual.large_sectors,
 ]
-# The timer check fails on a busy host, and the rest is slow on an emulated processor.
-KERNEL_ARGUMENTS = "no_timer_check cryptomgr.notests mitigations=off bessemer.lldp_wait=0"
 
-sys.exit(suite.main("qualify", __doc__, SCENARIOS, ["--no-nic-firmware", "--append", KERNEL_ARGUMENTS], Bench))
+sys.exit(suite.main("qualify", __doc__, SCENARIOS, Bench))

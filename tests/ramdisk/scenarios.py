@@ -13,18 +13,18 @@ from collections.abc import Callable
 from pathlib import Path
 
 from testbed import web
-from testbed.checks import Failure, check, skip
-from testbed.cluster import BIN, Cluster
+from testbed.checks import Failure, check
+from testbed.cluster import Cluster
 from testbed.processes import run
 from testbed.redfish import Bmc, CallbackSystem
 from testbed.vm.lab import Lab
 from testbed.vm.qemu import BOOT_SECONDS, Machine, card, cd, tap, usb_stick
+from testbed.vm.ramdisks import BUILD_SECONDS, PACKAGES, Ramdisks
 from testbed.vm.switch import Switch
 
 # The machine's first card, and the test's address on its network.
 MAC = "52:54:00:77:00:01"
 HOST = "10.77.0.1"
-BUILD_SECONDS = 1800
 HERE = Path(__file__).resolve().parent
 BUILDER = HERE.parents[1] / "deploy/ramdisk"
 ISO = "bessemer-ramdisk.iso"
@@ -43,18 +43,14 @@ VARIANTS = {
 class Builds:
     """Builds each ramdisk when it is first needed."""
 
-    def __init__(self, directory: Path, cache: Path, arm64_agent: Path | None) -> None:
-        self.directory, self.cache, self.arm64_agent = directory, cache, arm64_agent
+    def __init__(self, directory: Path, ramdisks: Ramdisks, arm64_agent: Path | None) -> None:
+        self.directory, self.ramdisks, self.arm64_agent = directory, ramdisks, arm64_agent
 
     def command(self, output: Path, *options: str | Path, builder: Path = BUILDER / "build") -> list[str | Path]:
-        common: list[str | Path] = ["--agent", BIN / "bessemer-agent", "--cache", self.cache, "--compression", "1"]
-        return [builder, *common, "--output", output, *options]
+        return [builder, *self.ramdisks.arguments(output), *options]
 
     def get(self, variant: str) -> Path:
-        output = self.directory / variant
-        if not (output / "SHA256SUMS").exists():
-            run(*self.command(output, "--step-plugin", HERE / "report", *VARIANTS[variant]), seconds=BUILD_SECONDS)
-        return output
+        return self.ramdisks.get(["--step-plugin", HERE / "report", *VARIANTS[variant]])
 
 
 def files_in(ramdisk: Path) -> set[str]:
@@ -70,7 +66,7 @@ def download(url: str, path: Path) -> Path:
 
 def start_cluster(lab: Lab, host: str, ramdisk: Path, images: Path | None = None) -> Cluster:
     """Starts a cluster on `host`, with certificates that have just been issued."""
-    cluster = lab.enter_context(Cluster(directory=lab.dir / "cluster", host=host, tls=True))
+    cluster = lab.enter_context(Cluster(directory=lab.dir / "cluster", host=host))
     cluster.cli_seconds += BOOT_SECONDS
     http = {"listen": cluster.address("conductor/http"), "ramdisk_dir": str(ramdisk), "insecure": True}
     cluster.start_all(cache={"file_roots": [str(images or lab.dir)]}, conductor={"http": http})
@@ -106,7 +102,9 @@ def builder(builds: Builds, home: Path) -> None:
     other = output / "arm64/initramfs.zst"
     other.parent.mkdir(parents=True)
     other.write_text("another architecture")
-    site = builds.get("site")
+    # A ramdisk from the cache may consist of older packages.
+    site = home / "site"
+    run(*builds.command(site, "--step-plugin", HERE / "report", *VARIANTS["site"]), seconds=BUILD_SECONDS)
     rebuild = builds.command(output, "--step-plugin", HERE / "report", *VARIANTS["site"], builder=command)
     run(*rebuild, seconds=BUILD_SECONDS)
     check((output / "SHA256SUMS").read_text() == (site / "SHA256SUMS").read_text(), "two builds differ")
@@ -323,10 +321,11 @@ def arm64(builds: Builds, home: Path) -> None:
     """The ramdisk in ramdisk_dir/arm64 boots with Secure Boot, and deploys a system that then boots."""
     if builds.arm64_agent is None:
         raise Failure("this scenario needs --arm64-agent")
-    top, image = builds.get("site"), builds.directory / "arm64.raw"
+    top, image = builds.directory / "both", builds.directory / "arm64.raw"
     if not image.exists():
+        shutil.copytree(builds.get("site"), top, dirs_exist_ok=True)
         run(*builds.command(top / "arm64", "--arch", "arm64", "--agent", builds.arm64_agent), seconds=BUILD_SECONDS)
-        run(HERE / "build-arm64-image", builds.cache, image, seconds=BUILD_SECONDS)
+        run(HERE / "build-arm64-image", builds.ramdisks.packages, image, seconds=BUILD_SECONDS)
     check((top / "arm64/architecture").read_text() == "arm64\n", "the file `architecture` is wrong")
     with Lab(home) as lab:
         lan = tap(lab, "lan", MAC, f"{HOST}/24")
@@ -359,21 +358,22 @@ def main() -> int:
         epilog="scenarios:\n" + "\n".join(f"  {name}: {it.__doc__}" for name, it in SCENARIOS.items()),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help="default: all; arm64 only with --arm64-agent")
+    parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help="default: all but arm64")
     parser.add_argument("--arm64-agent", type=Path, metavar="PATH", help="bessemer-agent, built for arm64")
-    parser.add_argument("--cache", type=Path, default=HERE.parents[1] / "target/tmp/debian-packages", metavar="DIR")
-    parser.add_argument("--keep", type=Path, metavar="DIR", help="keep logs and ramdisks here, and reuse the ramdisks")
+    parser.add_argument("--cache", type=Path, default=PACKAGES, metavar="DIR")
+    parser.add_argument("--keep", type=Path, metavar="DIR", help="keep logs here, and reuse the builds for arm64")
     arguments = parser.parse_args()
-    names = arguments.scenarios or [it for it in SCENARIOS if it != "arm64" or arguments.arm64_agent]
+    names = arguments.scenarios or [it for it in SCENARIOS if it != "arm64"]
     if unknown := set(names) - set(SCENARIOS):
         parser.error(f"unknown scenarios: {', '.join(unknown)}")
-    if not arguments.scenarios and "arm64" not in names:
-        skip("the scenario arm64, which needs --arm64-agent")
+    if ("arm64" in names) != bool(arguments.arm64_agent):
+        parser.error("the scenario arm64 and --arm64-agent require each other")
 
     failed = False
-    with tempfile.TemporaryDirectory(prefix="bessemer-ramdisk-") as temporary:
+    ramdisks = Ramdisks(arguments.cache.resolve())
+    with ramdisks, tempfile.TemporaryDirectory(prefix="bessemer-ramdisk-") as temporary:
         directory = (arguments.keep or Path(temporary)).resolve()
-        builds = Builds(directory / "builds", arguments.cache.resolve(), arguments.arm64_agent)
+        builds = Builds(directory / "builds", ramdisks, arguments.arm64_agent)
         for name in names:
             home = directory / name
             shutil.rmtree(home, ignore_errors=True)

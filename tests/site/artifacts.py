@@ -2,18 +2,21 @@
 
 import hashlib
 import shutil
-import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
 from testbed.cluster import REPOSITORY, TARGET
 from testbed.processes import run
+from testbed.vm.ramdisks import Ramdisks
 from upgrade.build import build_commit, programs_of, require_programs, resolve_commit
 
 CACHE = TARGET / "site"
 # The last release whose sites had no host manager.
 OLD_RELEASE = "a985217"
 BUILD_SECONDS = 1800
+# The hosts' disks are in memory. Machines read their settings from the ISO but do not boot it, so
+# the old release's package gets the same one.
+SMALL_RAMDISK = "--kernel-package", "linux-image-cloud-amd64", "--no-nic-firmware"
 
 
 def root_file_system() -> Path:
@@ -35,8 +38,9 @@ def package(programs: Path, source: Path = REPOSITORY, name: str = "new") -> Pat
         for stale in CACHE.glob(f"{name}-*"):
             shutil.rmtree(stale)
         staging = directory.with_suffix(".partial")
-        options: list[str | Path] = ["--binaries", programs, "--ramdisk", _ramdisk(programs), "--output", staging]
-        run(source / "deploy/debian/build", "--debug", *options, seconds=BUILD_SECONDS)
+        with Ramdisks() as ramdisks:
+            options = "--binaries", programs, "--ramdisk", ramdisks.get(SMALL_RAMDISK), "--output", staging
+            run(source / "deploy/debian/build", "--debug", *options, seconds=BUILD_SECONDS)
         shutil.copy(programs / "bessemer-agent", staging)
         staging.rename(directory)
     return directory
@@ -46,19 +50,6 @@ def old_package() -> Path:
     """Like `package`, with the programs, units and maintainer scripts of the old release."""
     programs = build_commit(resolve_commit(OLD_RELEASE))
     return package(programs, programs.with_name("source"), "old")
-
-
-def _ramdisk(programs: Path) -> Path:
-    """Machines read their settings from the ISO but do not boot it, so its agent may be stale."""
-    directory = CACHE / f"ramdisk-{_digest(_contents(REPOSITORY / 'deploy/ramdisk'))}"
-    if not (directory / "SHA256SUMS").exists():
-        with tempfile.TemporaryDirectory() as work:
-            agent = Path(work, "bessemer-agent")
-            run("strip", "-o", agent, programs / agent.name)
-            small = ["--kernel-package", "linux-image-cloud-amd64", "--no-nic-firmware", "--compression", "3"]
-            builder = REPOSITORY / "deploy/ramdisk/build"
-            run(builder, "--agent", agent, "--output", directory, *small, seconds=BUILD_SECONDS)
-    return directory
 
 
 def _contents(directory: Path) -> list[bytes]:

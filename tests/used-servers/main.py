@@ -1,7 +1,6 @@
 """Boots the deploy ramdisk on used machines, and judges by their disks and by what they boot."""
 
 import sys
-from pathlib import Path
 
 import booting
 import cleaning
@@ -9,7 +8,6 @@ import rebuilding
 from server import Ramdisk, Server
 from testbed.vm import suite
 
-PLUGIN = Path(__file__).resolve().with_name("attach-volume")
 SCENARIOS = [
     cleaning.foreign_arrays,
     cleaning.own_array,
@@ -22,5 +20,4 @@ SCENARIOS = [
 ]
 
 if __name__ == "__main__":
-    options: list[str | Path] = ["--no-nic-firmware", "--program-package", "open-iscsi", "--step-plugin", PLUGIN]
-    sys.exit(suite.main("used-servers", __doc__, SCENARIOS, options, lambda lab, it: Server(lab, Ramdisk(it))))
+    sys.exit(suite.main("used-servers", __doc__, SCENARIOS, lambda lab, it: Server(lab, Ramdisk(lab, it))))

@@ -17,13 +17,12 @@ from testbed.processes import run
 from testbed.redfish import Bmc, CallbackSystem
 from testbed.vm.lab import Lab
 from testbed.vm.qemu import BOOT_SECONDS, Machine, tap
+from testbed.vm.ramdisks import KERNEL_ARGUMENTS
 
 NODE = "vm"
 MAC = "52:54:00:77:00:01"
 HOST = "10.77.0.1"
 VIRTIO = "virtio-blk-pci"
-# The timer check fails on a busy host, and the rest is slow on an emulated processor.
-KERNEL_ARGUMENTS = ["no_timer_check", "cryptomgr.notests", "mitigations=off", "bessemer.lldp_wait=0"]
 
 SCRIPT_START = """#!/bin/sh
 export PATH=/bin
@@ -38,9 +37,9 @@ Json = dict[str, Any]
 class Ramdisk:
     """The deploy ramdisk, unpacked on the host to save an emulated processor the time."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, lab: Lab, directory: Path) -> None:
         self.directory = directory
-        self._archive = directory.with_name("initramfs")
+        self._archive = lab.dir / "original-initramfs"
         run("zstd", "--quiet", "--decompress", "--force", directory / "initramfs.zst", "-o", self._archive)
 
     def arguments(self, lab: Lab, words: Sequence[str], files: Mapping[str, bytes]) -> list[str]:
@@ -53,7 +52,7 @@ class Ramdisk:
             names = "\n".join(files).encode()
             subprocess.run(["cpio", "--quiet", "-oH", "newc"], input=names, stdout=file, cwd=lab.dir, check=True)
         kernel = self.directory / "vmlinuz"
-        return ["-kernel", str(kernel), "-initrd", str(archive), "-append", " ".join([*words, *KERNEL_ARGUMENTS])]
+        return ["-kernel", str(kernel), "-initrd", str(archive), "-append", " ".join([*words, KERNEL_ARGUMENTS])]
 
 
 class Server:
@@ -78,13 +77,11 @@ class Server:
         self.card = tap(self.lab, "lan", MAC, f"{HOST}/24")
         if has_dhcp:
             self.lab.dhcp("dhcp-range=10.77.0.100,10.77.0.100")
-        self.cluster = cluster = self.lab.enter_context(
-            Cluster(directory=self.lab.dir / "cluster", host=HOST, tls=True)
-        )
+        self.cluster = cluster = self.lab.enter_context(Cluster(directory=self.lab.dir / "cluster", host=HOST))
         cluster.cli_seconds += 2 * BOOT_SECONDS
         self.http = cluster.address("conductor/http")
         http = {"listen": self.http, "ramdisk_dir": str(self.ramdisk.directory), "insecure": True}
-        cluster.start_all(conductor={"http": http, "fast_track": {"enabled": True}})
+        cluster.start_all(conductor={"http": http})
 
     def enroll(self, driver: str = "redfish", driver_info: Mapping[str, object] = {}, **properties: object) -> None:
         self._check_hardware()

@@ -10,11 +10,8 @@ from pathlib import Path
 from typing import TypeVar
 
 from ..checks import Failure
-from ..cluster import BIN, REPOSITORY
-from ..processes import run
 from .lab import Lab
-
-BUILD_SECONDS = 1800
+from .ramdisks import COMMON, PACKAGES, Ramdisks
 
 Fixture = TypeVar("Fixture")
 
@@ -23,7 +20,6 @@ def main(
     suite: str,
     description: str,
     scenarios: Sequence[Callable[[Fixture], None]],
-    ramdisk_options: Sequence[str | Path],
     set_up: Callable[[Lab, Path], Fixture],
 ) -> int:
     """Returns the exit status. `set_up` gets the lab, and the directory of the ramdisk."""
@@ -35,20 +31,17 @@ def main(
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help="default: all")
-    parser.add_argument("--cache", type=Path, default=REPOSITORY / "target/tmp/debian-packages", metavar="DIR")
-    parser.add_argument("--keep", type=Path, metavar="DIR", help="keep logs and disks here, and reuse the ramdisk")
+    parser.add_argument("--cache", type=Path, default=PACKAGES, metavar="DIR")
+    parser.add_argument("--keep", type=Path, metavar="DIR", help="keep logs and disks here")
     arguments = parser.parse_args()
     if unknown := set(arguments.scenarios) - set(named):
         parser.error(f"unknown scenarios: {', '.join(unknown)}")
 
     failed = False
-    with tempfile.TemporaryDirectory(prefix=f"bessemer-{suite}-") as temporary:
+    ramdisks = Ramdisks(arguments.cache.resolve())
+    with ramdisks, tempfile.TemporaryDirectory(prefix=f"bessemer-{suite}-") as temporary:
         directory = (arguments.keep or Path(temporary)).resolve()
-        ramdisk = directory / "ramdisk"
-        if not (ramdisk / "SHA256SUMS").exists():
-            options = ["--agent", BIN / "bessemer-agent", "--cache", arguments.cache.resolve(), "--output", ramdisk]
-            build = REPOSITORY / "deploy/ramdisk/build"
-            run(build, *options, "--compression", "1", *ramdisk_options, seconds=BUILD_SECONDS)
+        ramdisk = ramdisks.get(COMMON)
         for name in arguments.scenarios or named:
             shutil.rmtree(directory / name, ignore_errors=True)
             start, result = time.monotonic(), "ok"
