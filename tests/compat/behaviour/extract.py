@@ -1,10 +1,9 @@
 """Extracts the examples from the documentation of a release."""
 
+import json
 import re
 import shutil
 from pathlib import Path
-
-from harness.releases import write_json
 
 # This test runs the manual's commands. It lists the pages in the order that they depend on.
 GUIDE_TEST = "tests/integration/tests/dev/guide.rs"
@@ -19,17 +18,22 @@ def extract(source: Path, output: Path) -> None:
     start = readme.index("\n## A short tour")
     # Empty lines replace the text before the tour, which keeps the line numbers.
     tour = "\n" * readme.count("\n", 0, start) + readme[start : readme.index("\n## ", start + 1)]
-    write_json(output / "tour.json", shell_blocks("README.md", tour))
+    _write(output / "tour.json", shell_blocks("README.md", tour))
 
     manual: dict[str, dict[str, str]] = {}
     for page in manual_pages(source):
         manual |= shell_blocks(page, (source / page).read_text(encoding="utf-8"))
-    write_json(output / "manual.json", manual)
+    _write(output / "manual.json", manual)
 
-    write_json(output / "sdk-readme.json", python_blocks((source / "sdk/python/README.md").read_text(encoding="utf-8")))
+    _write(output / "sdk-readme.json", python_blocks((source / "sdk/python/README.md").read_text(encoding="utf-8")))
     for directory in ("sdk/python/examples", "docs/examples"):
         for program in (source / directory).glob("*.py"):
             shutil.copyfile(program, output / program.name)
+
+
+def _write(file: Path, examples: object) -> None:
+    # The scripts read these files uncompressed.
+    file.write_text(json.dumps(examples, indent=1, ensure_ascii=False) + "\n", encoding="utf-8")
 
 
 def manual_pages(source: Path) -> list[str]:

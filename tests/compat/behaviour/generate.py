@@ -1,21 +1,26 @@
 """Generates behaviour/: a release's examples, the scripts, and their results with that release."""
 
-import json
+import multiprocessing
 import runpy
 import shutil
 import tempfile
 from collections.abc import Collection, Iterable
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 from pathlib import Path
-from typing import Any
 
-from harness.releases import read_json
+from harness.releases import read_json, write_json
 
 from . import sdk
 from .extract import extract
 from .lab import Target
-from .record import EXAMPLES, VERBS, parts, record
+from .parts import parts
+from .record import record
 
 SCRIPTS = Path(__file__).with_name("scripts")
+
+# The parts wait for the cluster most of the time.
+CONCURRENCY = 6
 
 
 def generate(programs: Path, source: Path, release: Path, output: Path) -> None:
@@ -26,21 +31,23 @@ def generate(programs: Path, source: Path, release: Path, output: Path) -> None:
     extract(source, frozen / "examples")
 
     cases: list[str] = []
-    (frozen / "expected").mkdir()
-    with tempfile.TemporaryDirectory() as scratch:
-        target = Target(release.name, frozen, release / "cli.json", programs, sdk.install(source, Path(scratch)))
-        for recording in record((target, part) for part in parts(frozen)):
+    all_parts, context = parts(frozen), multiprocessing.get_context("fork")
+    with tempfile.TemporaryDirectory() as scratch, ProcessPoolExecutor(CONCURRENCY, context) as pool:
+        target = Target(release.name, release / "cli.json", programs, sdk.install(source, Path(scratch)))
+        for part, recording in zip(all_parts, pool.map(partial(record, target), all_parts), strict=True):
             if recording.error:
-                raise RuntimeError(f"the part {recording.part} failed:\n{recording.error}")
+                raise RuntimeError(f"the part {part.name} failed:\n{recording.error}")
             failed = {case: it for case, it in recording.results.items() if it.get("exit") or it.get("failures")}
-            if failed and recording.part in parts(frozen, [EXAMPLES]):
+            if failed and part.runs_examples:
                 raise RuntimeError(f"these examples fail with their own release: {failed}")
-            (frozen / f"expected/{recording.part}.json").write_text(_render(recording.results))
+            for result in recording.results.values():
+                result.pop("log", None)
+            write_json(frozen / f"expected/{part.name}.json", recording.results)
             cases += recording.results
 
-    not_run = runpy.run_path(str(frozen / VERBS))["NOT_RUN"]
+    not_run = runpy.run_path(str(frozen / "verbs.py"))["NOT_RUN"]
     if missing := uncovered(read_json(target.commands), [*cases, *not_run]):
-        raise RuntimeError(f"run these commands in scripts/verbs.py, or add them to NOT_RUN: {', '.join(missing)}")
+        raise RuntimeError(f"run these commands in behaviour/scripts, or add them to NOT_RUN: {', '.join(missing)}")
 
 
 def uncovered(commands: Collection[str], cases: Iterable[str]) -> list[str]:
@@ -48,12 +55,3 @@ def uncovered(commands: Collection[str], cases: Iterable[str]) -> list[str]:
     lines = [f"bessemer {case} " for case in cases]
     leaves = [it for it in commands if not any(other.startswith(f"{it} ") for other in commands)]
     return [it for it in leaves if it.startswith("bessemer ") and not any(line.startswith(f"{it} ") for line in lines)]
-
-
-def _render(results: dict[str, Any]) -> str:
-    # One line for each case keeps the file small and searchable.
-    lines = []
-    for case, result in results.items():
-        frozen = {key: value for key, value in result.items() if key != "log"}
-        lines.append(f"{json.dumps(case)}: {json.dumps(frozen)}")
-    return "{\n" + ",\n".join(lines) + "\n}\n"

@@ -43,11 +43,9 @@ VARIABLE_TEXT = {
 
 @dataclass(frozen=True)
 class Target:
-    """A release's scripts, and the programs to run them with."""
+    """A release, and the programs to run its scripts with."""
 
     release: str
-    # The directory `behaviour` of the release.
-    scripts: Path
     # The release's cli.json.
     commands: Path
     programs: Path
@@ -86,6 +84,12 @@ class Lab(Cluster):
         fake = {"machines_dir": str(self.machines), "agent_program": str(self.programs / "bessemer-agent")}
         return config | {"fake": fake | {"steps_dir": str(self.dir / "steps.d")}}
 
+    def start(self, service: str, env: Mapping[str, str] = {}, **settings: object) -> None:
+        super().start(service, env, **settings)
+        if service == "api":
+            # On a busy host, the next case would give up before the member is ready.
+            self.wait_until(lambda: self.json("node", "list") is not None, "the member to respond")
+
     def start_dev(self) -> None:
         self.machines = self.dir / "dev/machines"
         self.add_plugins(self.dir / "dev/steps.d")
@@ -115,6 +119,18 @@ class Lab(Cluster):
         self.names[digest] = f"<sha256 of {file}>"
         return digest
 
+    def image(self, name: str) -> str:
+        """Returns the options that deploy one of the origin's images."""
+        return f"--image {origin.URL}/{name} --checksum {self.name_digest(name)}"
+
+    def add_caller(self, name: str, options: str) -> None:
+        """Issues a token, for the `caller` of a case."""
+        self.write(f"{name}.token", self.json("token", "issue", name, *shlex.split(options))["token"])
+
+    def name_nodes(self) -> None:
+        """Makes results show the name of each existing node in place of its id."""
+        self.names |= {node["metadata"]["id"]: f"<id of {name}>" for name, node in self.nodes().items()}
+
     def prepare(self, command: str) -> str:
         """Runs a `bessemer` command that must succeed, and records nothing."""
         return self.cli(*shlex.split(command))
@@ -139,17 +155,29 @@ class Lab(Cluster):
         fields: Iterable[str] = (),
         env: Mapping[str, str] = {},
         note: str = "",
+        caller: str = "",
+        is_sorted: bool = False,
     ) -> subprocess.CompletedProcess[str]:
         """Runs a `bessemer` command, and records its exit code.
 
         Also records the `output` paths of its JSON output, and the `nodes` with their `fields`:
         at once if the command has `--wait`, and otherwise when they are at rest.
+        The output is what the `caller` sees, and the nodes are what an administrator sees.
+        `is_sorted` sorts a printed list by name.
         """
         words = shlex.split(command) + (["-o", "json"] if output else [])
-        finished = self.run("bessemer", *words, env={**self.client_env, **env})
+        env = {**self.client_env, **env}
+        if caller:
+            # The client would present the administrator's certificate too.
+            del env["BESSEMER_CERTIFICATE_FILE"], env["BESSEMER_KEY_FILE"]
+            words += ["--token-file", f"{caller}.token"]
+            note = f"as {caller}, {note}" if note else f"as {caller}"
+        finished = self.run("bessemer", *words, env=env)
         result: dict[str, Any] = {"exit": finished.returncode}
         if output:
             printed = json.loads(finished.stdout or "null")
+            if is_sorted and isinstance(printed, list):
+                printed.sort(key=lambda item: item["metadata"]["name"])
             result["output"] = {path: _select(printed, path.split(".")) for path in output}
         if nodes:
             result["nodes"] = self.describe(nodes.split(), fields, at_rest="--wait" not in words)

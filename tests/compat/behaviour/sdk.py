@@ -3,6 +3,7 @@
 import shlex
 import shutil
 import subprocess
+import sys
 import zlib
 from pathlib import Path
 
@@ -35,3 +36,7 @@ def install(source: Path, directory: Path) -> Path:
     wrapper.write_text(f'#!/bin/sh\nPYTHONPATH={libraries} exec {shlex.quote(str(python))} -u "$@"\n')
     wrapper.chmod(0o755)
     return wrapper.parent
+
+
+if __name__ == "__main__":
+    print(install(Path(sys.argv[1]), Path(sys.argv[2])))

@@ -288,14 +288,6 @@ def machine_control(lab: Lab) -> None:
         case(f"node power {target} n --wait", "n", fields=POWER)
     case("node power on n", "n", fields=POWER)
     case("node power on absent")
-    if lab.has("operation list"):
-        case("operation list --node n --state succeeded", output=["kind", "state"])
-        newest = lab.json("operation", "list", "--node", "n")[0]["id"]
-        case(f"operation show {newest} --wait", output=["kind", "state"])
-        case("operation show 00000000-0000-4000-8000-000000000000", note="absent")
-    if lab.has("node logs"):
-        case("node logs n --source conductor --follow")
-        case("node logs absent")
     for request in ("indicator blinking n", f"media n --attach {URL}/tools.iso", "media n --detach"):
         case(
             f"node {request} --wait", "n", fields=["status.management.indicator", "status.management.virtual_media_url"]
@@ -357,8 +349,6 @@ def resources(lab: Lab) -> None:
         case(f"{kind} delete {created}", note="again")
     case("allocation create --name none --resource-class silver")
     case("allocation show none", output=["status.state"])
-    if lab.has("allocation renew"):
-        case("allocation renew absent")
 
 
 def images_and_imports(lab: Lab) -> None:
@@ -392,9 +382,6 @@ def imports(lab: Lab) -> None:
     for address, user in ((CLOSED_PORT, "root"), (bmc, "unknown"), (bmc, "root")):
         login = f"{address} --username {user} --password-file password"
         case(f"bmc probe {login}")
-        if lab.has("qualify"):
-            case(f"qualify {login}")
-            case(f"qualify {login} --erase OTHER")
         case(f"node enroll {login} --name enrolled --yes", "enrolled")
     lab.write("ironic.conf", "[conductor]\nautomated_clean = true\n")
     case("import ironic-config ironic.conf")
