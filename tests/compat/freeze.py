@@ -1,15 +1,16 @@
 #!/usr/bin/env python3
 """Freezes the stored formats, interfaces and behaviour of a release in frozen/RELEASE.
 
-Refuses to overwrite any file. A part added to a finished release gets its own checksum file.
+Refuses to overwrite any file, and to freeze the working tree unless `scripts/test --status` passes.
+A part added to a finished release gets its own checksum file.
 Needs cargo, tar, zstd, protoc, libfaketime and the tools that behaviour/run lists. See
 docs/contributing/releases.md.
 """
 
 import argparse
-import json
 import re
 import shutil
+import subprocess
 import sys
 import tempfile
 import tomllib
@@ -22,7 +23,19 @@ from harness import checksums
 from harness.cluster import Cluster
 from harness.releases import FROZEN, INPUTS, REPOSITORY, write_json
 from interfaces import cli, config, proto, routes, rust, sdk, variables
-from samples import access, deployments, level_6, replay, signed_url, site, stored_data, three_hosts
+from samples import (
+    access,
+    deployments,
+    host_storage,
+    level_6,
+    level_7,
+    qualify,
+    replay,
+    signed_url,
+    site,
+    stored_data,
+    three_hosts,
+)
 
 
 @dataclass(frozen=True)
@@ -47,9 +60,7 @@ def freeze_config(job: Job) -> None:
 
 
 def freeze_cli(job: Job) -> None:
-    # One line for each command keeps the file small and searchable.
-    lines = [f"{json.dumps(name)}: {json.dumps(command)}" for name, command in cli.describe(job.cluster.run).items()]
-    (job.output / "cli.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
+    write_json(job.output / "cli.json", cli.describe(job.cluster.run, (*cli.PROGRAMS, cli.HOST_MANAGER)))
 
 
 def freeze_routes(job: Job) -> None:
@@ -91,6 +102,9 @@ def by_frozen_name(directory: Path, release: str) -> dict[str, Path]:
 
 def freeze_checksums(job: Job) -> None:
     files = by_frozen_name(job.release, job.release.name)
+    for own in job.release.glob(f"{checksums.NAME}.*"):
+        listed = checksums.parse(own.read_text())
+        files = {name: path for name, path in files.items() if name not in listed and path != own}
     for path in checksums.files_under(job.source / checksums.DOMAIN_FIXTURES):
         files[str(path.relative_to(job.source))] = path
     (job.output / checksums.NAME).write_text(checksums.render(files))
@@ -103,16 +117,19 @@ PARTS: dict[str, tuple[Callable[[Job], None], tuple[str, ...]]] = {
     "ambiguous-yaml": (lambda job: deployments.generate_ambiguous(job.cluster, job.output), ("ambiguous-yaml",)),
     "replay": (lambda job: replay.generate(job.cluster, job.output), ("replay",)),
     "level-6": (lambda job: level_6.generate(job.cluster, job.output), ("level-6",)),
+    "level-7": (lambda job: level_7.generate(job.cluster, job.output), ("level-7",)),
     "site": (lambda job: site.generate(job.cluster, job.output), ("site",)),
     "three-hosts": (lambda job: three_hosts.generate(job.cluster, job.output), ("three-hosts",)),
+    "host-storage": (lambda job: host_storage.generate(job.cluster, job.output), ("host-storage",)),
+    "qualify": (lambda job: qualify.generate(job.cluster, job.output), ("qualify.tar.gz",)),
     "access": (lambda job: access.generate(job.cluster, job.output), ("access.tar.zst",)),
     "signed-url": (lambda job: signed_url.generate(job.cluster, job.output), ("signed-url.tar.zst",)),
     "config": (freeze_config, ("config",)),
-    "cli": (freeze_cli, ("cli.json",)),
-    "routes": (freeze_routes, ("routes.json",)),
-    "variables": (freeze_variables, ("variables.json",)),
-    "proto": (freeze_proto, ("proto.json",)),
-    "sdk": (freeze_sdk, ("sdk.json",)),
+    "cli": (freeze_cli, ("cli.json.zst",)),
+    "routes": (freeze_routes, ("routes.json.zst",)),
+    "variables": (freeze_variables, ("variables.json.zst",)),
+    "proto": (freeze_proto, ("proto.json.zst",)),
+    "sdk": (freeze_sdk, ("sdk.json.zst",)),
     "rust": (freeze_rust, ("api.rs",)),
     "behaviour": (freeze_behaviour, ("behaviour",)),
     "checksums": (freeze_checksums, (checksums.NAME,)),
@@ -121,7 +138,7 @@ PARTS: dict[str, tuple[Callable[[Job], None], tuple[str, ...]]] = {
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("bin", type=Path, help="directory with the five programs of the release")
+    parser.add_argument("bin", type=Path, help="directory with the programs of the release")
     target = parser.add_mutually_exclusive_group(required=True)
     target.add_argument("release", nargs="?", help="name of the release, such as 1.2.0")
     target.add_argument("--trial", action="store_true", help="check this tool and its inputs, and keep nothing")
@@ -134,16 +151,26 @@ def main() -> None:
         with tempfile.TemporaryDirectory() as parent:
             freeze(programs, source, Path(parent, "trial"), arguments.only)
     elif re.fullmatch(r"\w[\w.+-]*", arguments.release):
-        freeze(programs, source, arguments.into.resolve() / arguments.release, arguments.only)
+        release = arguments.into.resolve() / arguments.release
+        refuse_to_overwrite(release, arguments.only)
+        if source == REPOSITORY and subprocess.run([REPOSITORY / "scripts/test", "--status"]).returncode != 0:
+            sys.exit("refusing to freeze the working tree: not every tier of tests has passed on this commit")
+        freeze(programs, source, release, arguments.only)
     else:
         parser.error("the release name must be usable as a directory name")
 
 
-def freeze(programs: Path, source: Path, release: Path, only: Collection[str]) -> None:
-    parts = {name: part for name, part in PARTS.items() if name in only}
-    targets = [name for part, (_, names) in parts.items() for name in (*names, f"{checksums.NAME}.{part}")]
+def refuse_to_overwrite(release: Path, parts: Collection[str]) -> None:
+    targets = [name for part in parts for name in (*PARTS[part][1], f"{checksums.NAME}.{part}")]
+    # Releases before 0.3.0 have plain JSON files.
+    targets += [name.removesuffix(".zst") for name in targets if name.endswith(".json.zst")]
     if existing := [name for name in targets if (release / name).exists()]:
         sys.exit(f"refusing to overwrite frozen files in {release}: {', '.join(existing)}")
+
+
+def freeze(programs: Path, source: Path, release: Path, only: Collection[str]) -> None:
+    refuse_to_overwrite(release, only)
+    parts = {name: part for name, part in PARTS.items() if name in only}
     is_finished = (release / checksums.NAME).exists()
 
     for part, (generate, names) in parts.items():

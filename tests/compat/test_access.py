@@ -5,9 +5,7 @@ import tomllib
 from harness import clock
 from harness.cluster import API, Cluster, address
 from harness.compare import regressions
-from harness.releases import ReleaseCase, per_release
-
-load_tests = per_release(globals())
+from harness.releases import ReleaseCase
 
 TLS = {"certificate_file": "member-1.pem", "key_file": "member-1-key.pem", "ca_file": "ca.pem"}
 TARGET = {"BESSEMER_API": f"https://{address(API)}", "BESSEMER_CA_FILE": "ca.pem"}

@@ -2,9 +2,7 @@
 
 from harness.cluster import Cluster
 from harness.corrections import corrected
-from harness.releases import ReleaseCase, per_release
-
-load_tests = per_release(globals())
+from harness.releases import ReleaseCase
 
 # The nodes and claims whose deployments contain `release: 22.10`.
 WITH_RELEASE = {"trailing-zero", "host-numbers", "claim-numbers"}

@@ -4,10 +4,8 @@ import copy
 import subprocess
 
 from harness.cluster import Cluster
-from harness.releases import ReleaseCase, per_release, read_json
+from harness.releases import ReleaseCase, read_json
 from interfaces import cli
-
-load_tests = per_release(globals())
 
 POWER = "bessemer node power"
 

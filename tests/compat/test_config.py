@@ -3,10 +3,8 @@
 import tomllib
 
 from harness.cluster import Cluster
-from harness.releases import BIN, REPOSITORY, ReleaseCase, per_release, read_json
+from harness.releases import BIN, REPOSITORY, ReleaseCase, read_json
 from interfaces import config, variables
-
-load_tests = per_release(globals())
 
 
 class Config(ReleaseCase):

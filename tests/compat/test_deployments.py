@@ -6,9 +6,7 @@ import shutil
 from harness import outputs
 from harness.cluster import Cluster
 from harness.corrections import corrected
-from harness.releases import ReleaseCase, per_release, read_json
-
-load_tests = per_release(globals())
+from harness.releases import ReleaseCase, read_json
 
 MANIFESTS = ("native.yaml", "metal3.yaml")
 CHANGED_HINTS = "test_deployments: changed root device hints of a Metal3 host"

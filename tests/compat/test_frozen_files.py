@@ -7,13 +7,12 @@ import sys
 import tempfile
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import freeze
 from harness import checksums
 from harness.compare import regressions
-from harness.releases import BIN, COMPAT, FROZEN, RELEASES, REPOSITORY, ReleaseCase, per_release
-
-load_tests = per_release(globals())
+from harness.releases import BIN, COMPAT, FROZEN, RELEASES, REPOSITORY, ReleaseCase, read_json, write_json
 
 
 class Checksums(ReleaseCase):
@@ -69,6 +68,37 @@ class Tooling(unittest.TestCase):
         self.assertIn("refusing to overwrite", result.stderr)
         self.assertEqual({path.name: path.read_text() for path in release.iterdir()}, {"sdk.json": "frozen"})
 
+    def test_freeze_of_working_tree_needs_passed_tiers(self):
+        script = self.dir / "scripts/test"
+        script.parent.mkdir()
+        script.write_text(f'#!/bin/sh\n[ "$*" = --status ] && [ -e {self.dir}/passed ]\n')
+        script.chmod(0o700)
+        self.enterContext(mock.patch("freeze.REPOSITORY", self.dir.resolve()))
+        generate = self.enterContext(mock.patch("freeze.freeze"))
+
+        def run(*words):
+            with mock.patch("sys.argv", ["freeze.py", str(BIN), *words]):
+                freeze.main()
+
+        for options in ([], [f"--source={self.dir}/scripts/.."]):
+            with self.assertRaisesRegex(SystemExit, "refusing to freeze the working tree"):
+                run("next", *options)
+        generate.assert_not_called()
+        run("--trial")
+        run("next", f"--source={self.dir}/other")
+        (self.dir / "passed").touch()
+        run("next")
+        self.assertEqual(generate.call_count, 3)
+
+    def test_json_is_written_compressed_and_read_in_both_forms(self):
+        write_json(self.dir / "new.json", {"größe": 1})
+        self.assertEqual([path.name for path in self.dir.iterdir()], ["new.json.zst"])
+        (self.dir / "old.json").write_text('{"größe": 1}', encoding="utf-8")
+        for name in ("new.json", "old.json"):
+            self.assertEqual(read_json(self.dir / name), {"größe": 1})
+        self.assertRaises(FileNotFoundError, read_json, self.dir / "missing.json")
+        self.assertRaises(FileExistsError, write_json, self.dir / "old.json", {})
+
     def test_freeze_adds_part_with_own_checksums(self):
         release = self.dir / FROZEN.relative_to(REPOSITORY) / "1.0"
         release.mkdir(parents=True)
@@ -78,9 +108,9 @@ class Tooling(unittest.TestCase):
         original, added = checksums.lists_of(release)
         self.assertEqual(original.read_text(), "frozen")
         sums = checksums.parse(added.read_text())
-        self.assertEqual(list(sums), ["tests/compat/frozen/1.0/sdk.json"])
+        self.assertEqual(list(sums), ["tests/compat/frozen/1.0/sdk.json.zst"])
         self.assertEqual(checksums.verify(sums, self.dir), [])
 
-        (release / "sdk.json").unlink()
+        (release / "sdk.json.zst").unlink()
         with self.assertRaisesRegex(SystemExit, "refusing to overwrite .*SHA256SUMS.sdk"):
             freeze.freeze(BIN, REPOSITORY, release, ["sdk"])

@@ -6,9 +6,7 @@ from harness import outputs, raft_log
 from harness.cluster import API, Cluster, address
 from harness.compare import regressions
 from harness.corrections import read_corrected
-from harness.releases import ReleaseCase, per_release, read_json, since
-
-load_tests = per_release(globals())
+from harness.releases import ReleaseCase, read_json, since
 
 # The commands and events of level 6 that need no site. See test_three_hosts.py for the others.
 COMMANDS = """

@@ -5,10 +5,8 @@ import unittest
 from pathlib import Path
 
 from harness.compare import regressions
-from harness.releases import REPOSITORY, ReleaseCase, per_release, read_json
+from harness.releases import REPOSITORY, ReleaseCase, read_json
 from interfaces import proto
-
-load_tests = per_release(globals())
 
 SAMPLE = """
 syntax = "proto3";

@@ -4,9 +4,7 @@ import shutil
 
 from harness import raft_log
 from harness.cluster import Cluster
-from harness.releases import ReleaseCase, per_release, read_json
-
-load_tests = per_release(globals())
+from harness.releases import ReleaseCase, read_json
 
 
 class Replay(ReleaseCase):

@@ -3,10 +3,8 @@
 import unittest
 
 from harness.cluster import Cluster
-from harness.releases import REPOSITORY, ReleaseCase, per_release, read_json
+from harness.releases import REPOSITORY, ReleaseCase, read_json
 from interfaces import routes
-
-load_tests = per_release(globals())
 
 
 class Routes(ReleaseCase):

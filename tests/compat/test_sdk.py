@@ -4,10 +4,8 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from harness.releases import REPOSITORY, ReleaseCase, per_release, read_json
+from harness.releases import REPOSITORY, ReleaseCase, read_json
 from interfaces import sdk
-
-load_tests = per_release(globals())
 
 SAMPLE = """
 class Refused(Exception): ...

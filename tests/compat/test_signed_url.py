@@ -4,9 +4,7 @@ import hashlib
 
 from harness import web
 from harness.cluster import IMAGES, Cluster
-from harness.releases import ReleaseCase, per_release, read_json
-
-load_tests = per_release(globals())
+from harness.releases import ReleaseCase, read_json
 
 
 class SignedUrl(ReleaseCase):

@@ -6,10 +6,8 @@ from harness import clock
 from harness.cluster import Cluster
 from harness.compare import regressions
 from harness.namespace import run_isolated
-from harness.releases import ReleaseCase, per_release, read_json, since
+from harness.releases import ReleaseCase, read_json, since
 from harness.site import OPERATOR_SETTING, PLACEHOLDER, Site
-
-load_tests = per_release(globals())
 
 
 class InitSite(ReleaseCase):

@@ -6,9 +6,7 @@ import json
 from harness import outputs
 from harness.cluster import API, IMAGES, Cluster, address, url
 from harness.compare import regressions
-from harness.releases import ReleaseCase, per_release, read_json, since
-
-load_tests = per_release(globals())
+from harness.releases import ReleaseCase, read_json, since
 
 
 class StoredDataCase(ReleaseCase):
@@ -81,7 +79,7 @@ class StoredData(StoredDataCase):
         cluster.start("api")
         cluster.start("image-cache")
         images = cluster.json("image", "list")
-        listed = (self.expected / "image-list.json").read_text().replace(url(self.images_port), url(IMAGES))
+        listed = json.dumps(read_json(self.expected / "image-list.json")).replace(url(self.images_port), url(IMAGES))
         self.assert_compatible(regressions(json.loads(listed), images, "image-list"))
         cluster.cli("image", "verify", "tiny")
 

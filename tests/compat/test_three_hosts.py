@@ -1,21 +1,22 @@
 """The current build serves a release's site of three hosts from its files, with no edit."""
 
+import shutil
 import uuid
 
 from harness import clock, raft_log
 from harness.cluster import Cluster
 from harness.compare import regressions
 from harness.namespace import run_isolated
-from harness.releases import ReleaseCase, per_release, read_json, since
-from harness.three_hosts import HOSTS, ThreeHosts
-
-load_tests = per_release(globals())
+from harness.releases import ReleaseCase, read_json, since
+from harness.three_hosts import HOSTS, ROOT, ThreeHosts
 
 REFUSED = 2
 SITE_ACTIONS = """
     add_host issue_join_token issue_token name_image pin_image report_host report_settings report_tokens retire_host
     revoke_token rotate set
 """.split()
+# From feature level 7, a join token has an issuer and can be revoked.
+LEVEL_7_ACTIONS = {*SITE_ACTIONS, "issue_join_token_as", "revoke_join_token"} - {"issue_join_token"}
 KEY_FILES = ("ca.pem", "secret-keys", "url-key")
 
 MANIFEST = """apiVersion: bessemer/v1
@@ -86,6 +87,23 @@ class Site(ReleaseCase):
         self.assertIn("after-loss", self.node_names("four"))
         self.assertEqual(self.keys("four"), keys)
 
+    def assert_retired_hosts_stop(self):
+        """Both have the address and directory of the host `four`."""
+        cluster, four = self.cluster, self.cluster.dir / "four"
+        cluster.unpack(self.frozen / "three-hosts/retired.tar.zst")
+
+        (cluster.dir / "retired").rename(four)
+        result = cluster.run("bessemer", "serve", "--dir", f"{ROOT}/four")
+        self.assertNotEqual(result.returncode, 0)
+        self.assertIn((four / "etc/retired").read_text().strip(), result.stderr)
+        shutil.rmtree(four)
+
+        # This host has the former authority, so its notice needs the comments of ca-key.pem.
+        self.assertNotIn((cluster.dir / "outdated/etc/ca.pem").read_text(), self.keys("one")["ca.pem"])
+        self.assertFalse((cluster.dir / "outdated/etc/retired").exists())
+        self.site.return_outdated()
+        shutil.rmtree(four)
+
     def test_serve_write_lose_host_and_join(self):
         keys = self.keys("one")
         self.assertEqual([self.site.record(host)["version"] for host in HOSTS], [1, 1, 1])
@@ -97,6 +115,8 @@ class Site(ReleaseCase):
                 self.assert_outputs_unchanged()
                 self.assert_tokens_keep_roles()
                 self.assert_password_unseals()
+                if self.frozen.name in since("37c133d1"):
+                    self.assert_retired_hosts_stop()
                 self.assert_survives_loss_of_first_host()
                 self.assert_unused_token_joins(keys)
             for host in HOSTS:
@@ -107,6 +127,7 @@ class Site(ReleaseCase):
     def test_sample_holds_site_commands_and_snapshot(self):
         bodies = [command["body"] for command in raft_log.commands(self.cluster.dir / "two/var/api")]
         changes = [change for body in bodies if body["type"] == "change_site" for change in body["data"]["changes"]]
-        self.assertEqual(set(SITE_ACTIONS) - {change["action"] for change in changes}, set())
+        actions = LEVEL_7_ACTIONS if self.frozen.name in since("37c133d1") else set(SITE_ACTIONS)
+        self.assertEqual(actions - {change["action"] for change in changes}, set())
         self.assertIn("announce_publishing", [body["type"] for body in bodies])
         self.assertEqual([file.parts[-4] for file in self.cluster.dir.glob("*/var/api/snapshot-*")], ["one"])

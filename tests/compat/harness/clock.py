@@ -23,6 +23,11 @@ def soon_after(file: Path) -> dict[str, str]:
     return shifted(f"{file.stat().st_mtime + 3600 - time.time():+.0f}")
 
 
+def starting_at(seconds: float) -> dict[str, str]:
+    """Sets the clock to just after this Unix time. Unpacked files keep their times."""
+    return shifted(f"{seconds + 1 - time.time():+.0f}") | {"NO_FAKE_STAT": "1"}
+
+
 def remove_files_of(pid: int) -> None:
     """Removes the shared memory that libfaketime leaves behind if its process is killed."""
     for name in (f"faketime_shm_{pid}", f"sem.faketime_sem_{pid}"):

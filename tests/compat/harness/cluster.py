@@ -3,16 +3,17 @@
 import shutil
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from . import web
+from . import clock, web
 from .processes import lock_ports
 from .releases import BIN
 
 # isort: split
 import testbed.cluster
 from testbed.checks import Failure
+from testbed.processes import Command, Process
 from testbed.toml import toml_document as toml_document
 
 # The frozen data contains the addresses of the member, the image server and the image origin.
@@ -56,11 +57,18 @@ class Cluster(testbed.cluster.Cluster):
                     raise
             self.check_servers()
 
+    def spawn(self, name: str, command: Command, env: Mapping[str, str] = {}, fds: Sequence[int] = ()) -> Process:
+        process = super().spawn(name, command, env, fds)
+        if "FAKETIME" in {**self.env, **env}:
+            self.callback(clock.remove_files_of, process.pid)
+        return process
+
     def unpack(self, archive: Path) -> None:
         subprocess.run(["tar", "--zstd", "--no-same-owner", "-xf", archive, "-C", self.dir], check=True)
 
     def pack(self, archive: Path, *names: str) -> None:
-        options = ["--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--exclude=*.log"]
+        options = ["--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"]
+        options.append("--exclude=machines/*.log")
         subprocess.run(["tar", "-I", "zstd -19", *options, "-cf", archive, "-C", self.dir, *names], check=True)
 
     def has_conductor(self) -> bool:

@@ -2,8 +2,8 @@
 
 import json
 import os
+import subprocess
 import unittest
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -14,24 +14,39 @@ INPUTS = COMPAT / "inputs"
 BIN = Path(os.environ.get("BESSEMER_BIN") or REPOSITORY / "target/debug").resolve()
 
 # Listed explicitly, so that deleting a directory fails the tests instead of skipping them.
-RELEASES = ("0695960", "a985217", "93a28b3b")
+RELEASES = ("0695960", "a985217", "93a28b3b", "37c133d1")
 
 
 def since(release: str) -> tuple[str, ...]:
     return RELEASES[RELEASES.index(release) :]
 
 
+def compressed(path: Path) -> Path:
+    return path.with_name(f"{path.name}.zst")
+
+
 def read_json(path: Path) -> Any:
-    return json.loads(path.read_text(encoding="utf-8"))
+    """Reads NAME.json, or NAME.json.zst if only that exists."""
+    if path.exists() or not compressed(path).exists():
+        return json.loads(path.read_bytes())
+    return json.loads(_zstd("--decompress", compressed(path).read_bytes()))
 
 
 def write_json(path: Path, value: object) -> None:
+    """Writes NAME.json.zst, given NAME.json."""
+    if path.exists():
+        raise FileExistsError(f"{path} would hide {compressed(path).name}")
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(json.dumps(value, indent=1, ensure_ascii=False) + "\n", encoding="utf-8")
+    text = (json.dumps(value, indent=1, ensure_ascii=False) + "\n").encode()
+    compressed(path).write_bytes(_zstd("-12", text))
+
+
+def _zstd(option: str, content: bytes) -> bytes:
+    return subprocess.run(["zstd", "--quiet", option], input=content, stdout=subprocess.PIPE, check=True).stdout
 
 
 class ReleaseCase(unittest.TestCase):
-    """A test case that `per_release` instantiates for each of its `releases`."""
+    """A test case that conftest.py collects for each of its `releases`."""
 
     releases: ClassVar[tuple[str, ...]] = RELEASES
     frozen: ClassVar[Path]
@@ -40,22 +55,3 @@ class ReleaseCase(unittest.TestCase):
         if problems:
             shown = "\n  ".join(problems[:40])
             self.fail(f"{len(problems)} incompatibilities with release {self.frozen.name}:\n  {shown}")
-
-
-def per_release(namespace: dict[str, Any]) -> Callable[..., unittest.TestSuite]:
-    """Returns the `load_tests` hook for the test module whose globals are `namespace`."""
-
-    def load_tests(loader: unittest.TestLoader, *_: object) -> unittest.TestSuite:
-        suite = unittest.TestSuite()
-        for case in namespace.values():
-            if not isinstance(case, type) or not issubclass(case, unittest.TestCase) or case is ReleaseCase:
-                continue
-            if not issubclass(case, ReleaseCase):
-                suite.addTests(loader.loadTestsFromTestCase(case))
-                continue
-            for release in case.releases:
-                attributes = {"frozen": FROZEN / release, "__module__": case.__module__}
-                suite.addTests(loader.loadTestsFromTestCase(type(f"{case.__name__}_{release}", (case,), attributes)))
-        return suite
-
-    return load_tests

@@ -3,7 +3,6 @@
 import contextlib
 import http.client
 import json
-import ssl
 from collections.abc import Iterator
 from typing import Any
 
@@ -20,8 +19,6 @@ PLACEHOLDER = "@DIR@"
 
 # An operator's addition to the configuration of the first conductor.
 OPERATOR_SETTING = "[concurrency]\ndeploys = 7\n"
-
-X509_V_FLAG_NO_CHECK_TIME = 0x200000
 
 
 class Site:
@@ -56,9 +53,7 @@ class Site:
 
     def nodes(self) -> dict[str, Any]:
         """Lists the nodes by REST with the site's token, and by gRPC with its context."""
-        tls = ssl.create_default_context(cafile=self.etc / "ca.pem")
-        # Unlike the programs, this process does not run at the time of the freeze.
-        tls.verify_flags |= X509_V_FLAG_NO_CHECK_TIME
+        tls = web.trust(self.etc / "ca.pem")
         token = (self.etc / "dashboard-token").read_text().strip()
         headers = {"X-Auth-Token": token, "X-OpenStack-Ironic-API-Version": web.REST_VERSION}
         connection = http.client.HTTPSConnection(HOSTS["one"], REST_PORT, timeout=60, context=tls)

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import shutil
 import subprocess
 from collections.abc import Iterator
 from typing import Any
@@ -66,6 +67,15 @@ class ThreeHosts:
         process.kill()
         process.wait()
         clock.remove_files_of(process.pid)
+
+    def return_outdated(self) -> None:
+        """Runs a copy of the directory `outdated` as the retired host `four`, until it stops."""
+        cluster = self.cluster
+        shutil.copytree(cluster.dir / "outdated", cluster.dir / "four")
+        process = cluster.spawn("outdated", [cluster.programs / "bessemer", "serve", "--dir", f"{ROOT}/four"])
+        cluster.wait_until(lambda: process.poll() is not None, "the retired host to stop")
+        if not (cluster.dir / "four/etc/retired").exists():
+            raise RuntimeError(f"the host did not record its retirement:\n{cluster.log('outdated')[-2000:]}")
 
     @contextlib.contextmanager
     def client(self, host: str, token_file: str = "") -> Iterator[None]:

@@ -2,8 +2,10 @@
 
 import contextlib
 import http.server
+import ssl
 import threading
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import Any
 
 from . import processes  # noqa: F401 (extends the module search path)
@@ -13,6 +15,14 @@ from testbed import web
 
 HOST = web.LOOPBACK
 REST_VERSION = web.REST_VERSION
+X509_V_FLAG_NO_CHECK_TIME = 0x200000
+
+
+def trust(ca_file: Path) -> ssl.SSLContext:
+    """Ignores expiry: unlike the programs, this process does not run at the time of the freeze."""
+    context = ssl.create_default_context(cafile=ca_file)
+    context.verify_flags |= X509_V_FLAG_NO_CHECK_TIME
+    return context
 
 
 def request(port: int, method: str, path: str, body: object = None) -> web.Response:

@@ -12,6 +12,8 @@ from typing import Any
 from . import help_text
 
 PROGRAMS = ("bessemer", "bessemer-api", "bessemer-conductor", "bessemer-image-cache", "bessemer-agent")
+# Frozen since 37c133d1.
+HOST_MANAGER = "bessemer-host"
 
 # Values of each type that a flag may have, from the most permissive type to the least. The first one that a flag
 # accepts is frozen, so that a change to a narrower or unrelated type is detected.

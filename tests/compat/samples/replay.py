@@ -20,6 +20,7 @@ BOOT_ISO = f"{RAMDISK} --boot-iso {url(ORIGIN, '/live.iso')}"
 KERNEL = f"{RAMDISK} --kernel {url(ORIGIN, '/vmlinuz')} --ramdisk {url(ORIGIN, '/initrd')}"
 ACTIVE = (*AVAILABLE, f"deploy {BOOT_ISO}")
 RAID = {"raid_config": {"logical_disks": [{"size_gb": 100, "raid_level": "1"}]}}
+ROOT_VOLUME = {"logical_disks": [{"size_gb": 100, "raid_level": "1", "is_root_volume": True}]}
 FIRMWARE = {"settings": [{"component": "BIOS", "url": url(ORIGIN, "/2.0"), "version": "2.0"}]}
 ANACONDA = f"--deploy-interface anaconda --image {url(ORIGIN, '/os/')}"
 PARTITION = f"--image {IMAGE_URL} --checksum {IMAGE_SHA256} --image-type partition"
@@ -61,6 +62,9 @@ RELAXED = {
     "local-kickstart": (AVAILABLE, f"node deploy NODE {ANACONDA} --ks-template file:///srv/images/site.ks"),
     "local-boot-iso": (AVAILABLE, f"node deploy NODE {RAMDISK} --boot-iso file:///srv/images/live.iso"),
     "network-interface": ((), "node set NODE --network-interface flat"),
+    "raid-without-controller": ((), f"node set NODE --target-raid-config {shlex.quote(json.dumps(ROOT_VOLUME))}"),
+    "allocation-group": (AVAILABLE, "allocation create --resource-class gold --candidate-node NODE --count 1"),
+    "observe-only": ((), "node set NODE --driver-info observe_only=true"),
 }
 
 # By the trait that its rule adds: a general category, a script, case folding and a word class.

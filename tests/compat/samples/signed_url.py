@@ -34,4 +34,4 @@ def generate(cluster: Cluster, output: Path) -> None:
         raise RuntimeError(f"{requested[0]} is not a signed URL that lasts")
     cluster.stop("conductor", "image-cache")
     write_json(cluster.dir / "signed-url.json", {"path": match[0], "image_sha256": IMAGE_SHA256})
-    cluster.pack(output / "signed-url.tar.zst", "cache", key, "signed-url.json")
+    cluster.pack(output / "signed-url.tar.zst", "cache", key, "signed-url.json.zst")

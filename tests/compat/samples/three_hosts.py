@@ -1,9 +1,11 @@
 """Generates three-hosts/: a site that has grown to three hosts, with tokens and rotated keys.
 
-The first host has a snapshot, and the others have all commands in their logs.
+The first host has a snapshot, and the others have all commands in their logs. retired.tar.zst has
+a fourth host twice: `outdated` from before the rotations, and `retired` from after its retirement.
 """
 
 import shutil
+import uuid
 from pathlib import Path
 
 from harness import outputs
@@ -19,6 +21,7 @@ TOKENS = {
     "ada": "--role admin",
     "rita": "--role reader --valid-for 90d",
     "tenant": "--role operator --project team-a",
+    "audrey": "--role auditor",
     "revoked": "--role admin",
 }
 SETTINGS = ("backup.keep=1", "cleaning.minimum_level=clear", "image_copies=3")
@@ -40,8 +43,9 @@ def generate(cluster: Cluster, output: Path) -> None:
             write_json(output / "three-hosts/expected.json", expected)
 
     run_isolated(populate)
-    for host in HOSTS:
-        shutil.rmtree(cluster.dir / host / "var/nats")
+    for store in cluster.dir.glob("*/var/nats"):
+        shutil.rmtree(store)
+    cluster.pack(output / "three-hosts/retired.tar.zst", "outdated", "retired")
     tokens = [f"{holder}.token" for holder in TOKENS]
     cluster.pack(output / "three-hosts/data.tar.zst", *HOSTS, "contexts.toml", "used.join", "unused.join", *tokens)
 
@@ -55,7 +59,10 @@ def _grow(site: ThreeHosts) -> None:
         site.init(host, "--join", "one/etc/join.json")
         site.start(host)
     info = ("--driver-info=ipmi_address=127.0.0.1", "--driver-info=ipmi_password=sample")
-    cluster.cli("node", "create", "--name", "sealed", "--driver", "ipmi", *info)
+    cluster.cli("node", "create", "--name", "sealed", "--driver", "ipmi", *info, "--command-id", uuid.uuid4())
+    site.stop("four")
+    shutil.copytree(cluster.dir / "four", cluster.dir / "outdated")
+    site.start("four")
     cluster.cli("secrets", "rotate", "--new-key")
     cluster.cli("host", "rotate-authority")
     cluster.write("used.join", cluster.cli("host", "join-token", "--valid-for", "7d"))
@@ -64,6 +71,10 @@ def _grow(site: ThreeHosts) -> None:
     (retired,) = (host["id"] for host in cluster.json("host", "list") if host["address"] == ADDRESSES["four"])
     cluster.cli("host", "retire", retired)
     site.stop("four")
+    # The running host can exit before it has recorded its retirement. One that returns records it.
+    shutil.rmtree(cluster.dir / "four")
+    site.return_outdated()
+    (cluster.dir / "four").rename(cluster.dir / "retired")
 
 
 def _add_data(cluster: Cluster) -> None:
@@ -72,6 +83,7 @@ def _add_data(cluster: Cluster) -> None:
     for holder, options in TOKENS.items():
         cluster.write(f"{holder}.token", cluster.json("token", "issue", holder, *options.split())["token"])
     cluster.cli("token", "revoke", "revoked")
+    cluster.cli("token", "revoke", cluster.cli("host", "join-token").strip())
     (cluster.dir / "golden.raw").write_bytes(IMAGE)
     cluster.cli("image", "prepare", cluster.dir / "golden.raw", "--name", "golden")
     cluster.cli("image", "pin", "golden")
