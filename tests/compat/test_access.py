@@ -25,7 +25,7 @@ class Access(ReleaseCase):
 
     def start(self, **settings):
         self.cluster.start("api", **settings)
-        # libfaketime leaves files in /dev/shm if its process is killed.
+        # The member must exit cleanly.
         self.addCleanup(self.cluster.stop, "api")
 
     def start_with_tls(self):

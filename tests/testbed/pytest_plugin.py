@@ -1,6 +1,5 @@
 """Gives each pytest worker a network namespace, and fails a run that skips a test."""
 
-import os
 import shlex
 import sys
 from collections.abc import Sequence
@@ -9,14 +8,6 @@ from typing import Any
 import pytest
 
 from . import namespace
-
-# Each worker may run a cluster, so memory limits their number on a large host.
-MAX_WORKERS = 12
-
-
-def pytest_xdist_auto_num_workers() -> int:
-    # The tests wait for their clusters about half of the time.
-    return min(2 * len(os.sched_getaffinity(0)), MAX_WORKERS)
 
 
 def pytest_xdist_setupnodes(specs: Sequence[Any]) -> None:
