@@ -6,11 +6,20 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use bessemer_domain::FeatureLevel;
 
-use crate::search::Sequence;
+use crate::search::{Mix, Sequence};
 use crate::transcript::{NEW, Transcript};
 
-/// The first and highest feature level of the sequences, in turn: each level, and an upgrade.
-const LEVELS: [(u32, u32); 4] = [(6, 6), (5, 5), (6, 6), (5, 6)];
+/// The mix, first and highest feature level of the sequences, in turn: each level, and upgrades.
+const KINDS: [(Mix, u32, u32); 8] = [
+    (Mix::All, 7, 7),
+    (Mix::Tenants, 7, 7),
+    (Mix::All, 6, 7),
+    (Mix::Tenants, 7, 7),
+    (Mix::Tenants, 6, 6),
+    (Mix::All, 6, 6),
+    (Mix::All, 5, 5),
+    (Mix::All, 5, 6),
+];
 /// The number of bytes that a difference shows on each side.
 const CONTEXT_BYTES: usize = 300;
 
@@ -48,8 +57,12 @@ pub struct Release {
 /// The inputs of a seed, which use only the feature levels of the releases.
 #[must_use]
 pub fn inputs(seed: u64) -> Vec<String> {
-    let (level, highest_level) = LEVELS[seed as usize % LEVELS.len()];
-    let mut sequence = Sequence::new(seed);
+    let (mix, level, highest_level) = KINDS[seed as usize % KINDS.len()];
+    let mut sequence = if mix == Mix::Tenants {
+        Sequence::of_tenants(seed, FeatureLevel(level))
+    } else {
+        Sequence::new(seed)
+    };
     sequence.level = FeatureLevel(level);
     sequence.highest_level = FeatureLevel(highest_level);
     [NEW.to_owned()].into_iter().chain(sequence.inputs()).collect()

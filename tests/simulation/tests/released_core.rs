@@ -1,15 +1,24 @@
-//! The core gives the results that the core of 93a28b3b gave for a frozen sample of sequences.
+//! The core gives the results that the cores of the releases gave for frozen samples of sequences.
 
 use std::path::Path;
 
 use bessemer_simulation::compare::digest;
 use bessemer_simulation::transcript::Transcript;
 
-const SAMPLE: &str = "../compat/frozen/93a28b3b/core/sequences.txt.zst";
-
 #[test]
 fn frozen_sequences_give_the_same_outcomes_events_and_states() {
-    let packed = std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(SAMPLE)).unwrap();
+    assert!(replay("../compat/frozen/93a28b3b/core/sequences.txt.zst") > 10_000);
+}
+
+#[test]
+fn frozen_sequences_of_level_7_give_the_same_outcomes_events_and_states() {
+    assert!(replay("../compat/frozen/37c133d1/core/sequences.txt.zst") > 5_000);
+}
+
+/// Returns the number of inputs.
+#[expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+fn replay(sample: &str) -> usize {
+    let packed = std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(sample)).unwrap();
     let sample = String::from_utf8(zstd::decode_all(packed.as_slice()).unwrap()).unwrap();
     let mut transcript = Transcript::default();
     for (number, line) in sample.lines().enumerate() {
@@ -20,5 +29,5 @@ fn frozen_sequences_give_the_same_outcomes_events_and_states() {
             "line {number}: {input}; `./scripts/compare-core` shows differences"
         );
     }
-    assert!(sample.lines().count() > 10_000);
+    sample.lines().count()
 }

@@ -13,3 +13,9 @@ mod release_a985217 {
 mod release_93a28b3b {
     include!("../../../../tests/compat/frozen/93a28b3b/api.rs");
 }
+
+/// The same for release 0.3.0.
+#[allow(unused, deprecated, clippy::all, reason = "generated and frozen")]
+mod release_37c133d1 {
+    include!("../../../../tests/compat/frozen/37c133d1/api.rs");
+}
