@@ -17,9 +17,9 @@ use serde::{Deserialize, Serialize};
 pub struct FeatureLevel(pub u32);
 
 impl FeatureLevel {
-    /// The highest level that this version supports. Levels 1 to 6 are released and closed: a new
+    /// The highest level that this version supports. Levels 1 to 7 are released and closed: a new
     /// command, field, rule or log encoding needs a higher one, even if it only accepts more.
-    pub const SUPPORTED: Self = Self(7);
+    pub const SUPPORTED: Self = Self(8);
 
     /// The first release decided every command that it knew at any level, and so must a replay.
     pub(crate) const FIRST_RELEASE: Self = Self(4);
@@ -117,6 +117,9 @@ impl FeatureLevel {
 
     /// A restore remembers the last rotation of the site's authority.
     pub const REMEMBERS_ROTATIONS: Self = Self(7);
+
+    /// From this level, a project's oldest failed allocation makes room for a new one.
+    pub(crate) const DROPS_FAILED_ALLOCATIONS: Self = Self(8);
 
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {

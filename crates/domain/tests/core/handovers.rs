@@ -10,7 +10,7 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::queries::access::View;
-use bessemer_domain::{CommandBody, FeatureLevel};
+use bessemer_domain::{CommandBody, FeatureLevel, Subject};
 use uuid::Uuid;
 
 use crate::standby::deploy;
@@ -203,8 +203,28 @@ fn allocation_of_an_unused_node_ends_with_its_ownership() {
 }
 
 #[test]
-fn project_keeps_at_most_100_failed_allocations() {
+fn failed_allocation_replaces_the_projects_oldest_at_the_limit() {
+    let id = |number| AllocationId::new(Uuid::from_u128(number));
     let mut world = World::new().upgraded();
+    let spec = AllocationSpec {
+        resource_class: "gold".to_owned(),
+        owner: "red".to_owned(),
+        ..Default::default()
+    };
+    let spec = Box::new(spec);
+    world.expect(CommandBody::CreateAllocation { allocation: id(200), spec, node: None });
+    // The oldest ones have the highest ids.
+    (1..=102).rev().for_each(|number| assert!(!allocate(&mut world, number)));
+    let accepted = world.send(allocation_by_blue(0)).unwrap();
+    assert_eq!(accepted.subject, Some(Subject::Allocation(id(0))));
+    let kept: Vec<_> = (0..=200).filter(|it| world.state.allocation(id(*it)).is_some()).collect();
+    assert_eq!(kept, (0..100).chain([200]).collect::<Vec<_>>());
+}
+
+#[test]
+fn failed_allocation_is_refused_at_the_limit_at_level_7() {
+    let mut world = World::new();
+    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(7) });
     (0..100).for_each(|number| assert!(!allocate(&mut world, number)));
     let error = world.send(allocation_by_blue(100)).unwrap_err().to_string();
     assert!(error.contains("100 failed allocations"), "{error}");

@@ -87,7 +87,7 @@ impl Sequence {
             } else {
                 FeatureLevel::SUPPORTED
             },
-            orders_level: FeatureLevel::SUPPORTED,
+            orders_level: FeatureLevel::RECORDS_SYSTEMS,
             highest_level: FeatureLevel::SUPPORTED,
             sabotage: None,
         }

@@ -43,9 +43,7 @@ pub(super) fn create(
         Ok(nodes) => return Ok(allocated(id, spec.clone(), nodes[0]).into()),
         Err(shortage) => Invalid::from(shortage),
     };
-    if own_nodes_only {
-        check_failed_count(state, &spec.owner)?;
-    }
+    let dropped = if own_nodes_only { failed_to_drop(state, &spec.owner)? } else { None };
     let error = if state.feature_level < FeatureLevel::ALLOCATES_GROUPS {
         level_6::error(&search)
     } else {
@@ -53,7 +51,10 @@ pub(super) fn create(
     };
     let outcome = AllocationOutcome::Error(error);
     let event = Event::AllocationCreated { spec: Box::new(spec.clone()), outcome };
-    Ok(vec![(Subject::Allocation(id), event)])
+    // The new allocation comes first, so that it is the outcome's subject.
+    let mut events = vec![(Subject::Allocation(id), event)];
+    events.extend(dropped.map(|id| (Subject::Allocation(id), Event::AllocationDeleted {})));
+    Ok(events)
 }
 
 /// Creates all allocations of a group. A shortage is a rejection, so it leaves nothing behind.
@@ -100,13 +101,18 @@ fn allocated(id: AllocationId, spec: AllocationSpec, node: &Node) -> [(Subject, 
     ]
 }
 
-/// A project's other allocations are bounded by its nodes.
-fn check_failed_count(state: &State, project: &str) -> Result<(), Invalid> {
+/// The failed allocation that a new one replaces, once the project has the maximum number. Its
+/// other allocations are bounded by its nodes.
+fn failed_to_drop(state: &State, project: &str) -> Result<Option<AllocationId>, Invalid> {
     let is_failed = |it: &&Allocation| it.spec.owner == project && it.outcome.node().is_none();
+    let failed = || state.allocations.values().filter(is_failed);
     if state.feature_level < FeatureLevel::ISOLATES_TENANTS
-        || state.allocations.values().filter(is_failed).count() < FAILED_PER_PROJECT_MAX
+        || failed().count() < FAILED_PER_PROJECT_MAX
     {
-        return Ok(());
+        return Ok(None);
+    }
+    if state.feature_level >= FeatureLevel::DROPS_FAILED_ALLOCATIONS {
+        return Ok(failed().min_by_key(|it| (it.created_at, it.id)).map(|it| it.id));
     }
     let reason = format!(
         "has no node that fits, and {FAILED_PER_PROJECT_MAX} failed allocations already; delete \
