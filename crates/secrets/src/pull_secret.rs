@@ -1,5 +1,5 @@
 //! The forms of `image_pull_secret`: one login, or an auth file of podman or Docker. Either may be
-//! in base64.
+//! in base64. As in Ironic, a bare token is the password of a login without a user.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -14,8 +14,8 @@ const DOCKER_HUB: &str = "docker.io";
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error(
-        "is neither `user:password` nor an auth file of podman or Docker, plain or in base64; \
-         `podman login --authfile FILE` writes one"
+        "is neither a token, nor `user:password` or an auth file of podman or Docker, plain or in \
+         base64; `podman login --authfile FILE` writes one"
     )]
     Unknown,
     #[error("is not valid JSON (line {line}, column {column})")]
@@ -51,10 +51,13 @@ impl PullSecret {
             Value::Null => return Ok(None),
             Value::Object(file) => return Ok(Some(Self::File(AuthFile::parse(file)?))),
             Value::String(text) if text.trim().is_empty() => return Ok(None),
+            Value::String(text) if is_token(trimmed(text)) => {
+                return Ok(Some(Self::Login(format!(":{}", trimmed(text)))));
+            }
             Value::String(text) => decoded(text).unwrap_or_else(|| text.clone()),
             _ => return Err(Error::Unknown),
         };
-        let text = text.trim_start_matches('\u{feff}').trim();
+        let text = trimmed(&text);
         if !text.starts_with('{') {
             return is_login(text).then(|| Some(Self::Login(text.into()))).ok_or(Error::Unknown);
         }
@@ -62,6 +65,24 @@ impl PullSecret {
             .map_err(|error| Error::Json { line: error.line(), column: error.column() })?;
         Ok(Some(Self::File(AuthFile::parse(&file)?)))
     }
+}
+
+fn trimmed(text: &str) -> &str {
+    text.trim_start_matches('\u{feff}').trim()
+}
+
+/// Whether the text is one word that is neither a file's path nor another form in base64.
+fn is_token(text: &str) -> bool {
+    let is_word = text.chars().all(|it| it.is_ascii_graphic() && !":{}\"'".contains(it));
+    let is_path = ["./", "../", "~/", "@"].iter().any(|it| text.starts_with(it)) || [".json", ".txt"].iter().any(|it| text.ends_with(it))
+        // A token in base64 can start with a slash too.
+        || (text.starts_with('/') && !text.contains(char::is_uppercase));
+    if text.is_empty() || !is_word || is_path {
+        return false;
+    }
+    // A file that was cut short still has the logins of other registries.
+    let whole_groups = &text[..text.len() / 4 * 4];
+    !decoded(whole_groups).is_some_and(|it| it.contains([':', '{']))
 }
 
 /// Decodes base64, which tools break into lines.
@@ -192,6 +213,40 @@ mod tests {
     }
 
     #[test]
+    fn bare_token_is_a_password_without_a_user() {
+        let jwt = format!("{}.e30.c2ln", BASE64.encode(r#"{"alg":"RS256"}"#));
+        for token in [
+            "SECRET",
+            "ghp_16C7e42F292c",
+            "0123456789abcdef",
+            "dG9rZW4=",
+            "/9Xk+Q1w",
+            "sha256~a-b",
+            &jwt,
+        ] {
+            for secret in [token.to_owned(), format!("\u{feff}{token}\r\n")] {
+                assert_eq!(login(&json!(secret), "r/os"), Some(format!(":{token}")));
+            }
+        }
+    }
+
+    #[test]
+    fn path_sentence_or_truncated_file_is_no_token() {
+        let file = BASE64.encode(r#"{"auths":{"r":{"auth":"bWU6d29yZA=="}}}"#);
+        for text in [
+            "./pull-secret",
+            "/root/pull-secret",
+            "auth.json",
+            "secret.txt",
+            "@file",
+            "me word",
+            &file[..file.len() - 3],
+        ] {
+            assert!(PullSecret::parse(&json!(text)).is_err(), "{text}");
+        }
+    }
+
+    #[test]
     fn keys_match_as_in_podman() {
         let keys = [
             "r",
@@ -226,7 +281,6 @@ mod tests {
     #[test]
     fn other_values_are_refused_without_being_quoted() {
         for (text, expected) in [
-            ("SECRET", "neither"),
             ("https://me:SECRET@other.example", "neither"),
             ("auths:\n  r:\n    auth: SECRET", "neither"),
             ("auths: {r: {auth: SECRET}}", "neither"),
