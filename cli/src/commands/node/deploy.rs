@@ -154,9 +154,9 @@ pub(crate) struct DeploymentArguments {
     /// --wait
     #[arg(long, group = "waits", help_heading = "Waiting")]
     pub(crate) wait_for_boot: bool,
-    /// Timeout for the system to report in. The default gives way to a longer `boot_seconds`.
-    #[arg(long, value_name = "DURATION", value_parser = crate::arguments::duration, default_value = "30m", requires = "wait_for_boot", help_heading = "Waiting")]
-    boot_timeout: std::time::Duration,
+    /// Timeout for the system to report in. Default: 30m, or more if `boot_seconds` is longer.
+    #[arg(long, value_name = "DURATION", value_parser = crate::arguments::duration, requires = "wait_for_boot", help_heading = "Waiting")]
+    boot_timeout: Option<std::time::Duration>,
     #[command(flatten)]
     partitions: PartitionArguments,
     #[command(flatten)]
@@ -278,7 +278,7 @@ impl DeploymentArguments {
             kernel_arguments: self.kernel_arguments.clone(),
             traits: self.traits.clone(),
             boot_timeout_seconds: if self.wait_for_boot {
-                u32::try_from(self.boot_timeout.as_secs().max(1)).unwrap_or(u32::MAX)
+                bessemer_domain::model::node::DeploymentSpec::boot_timeout_for(self.boot_timeout)
             } else {
                 0
             },

@@ -3,16 +3,13 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::node::{Node, Step, StepResult};
+use bessemer_domain::model::node::{DeploymentSpec, Node, Step, StepResult};
 use bessemer_wire::boot_report;
 use tokio::time::sleep;
 
 use super::context::{Context, deploy_plan, try_bmc};
 use super::job::{Failure, Job};
 use super::{boot_wait, checkpoint, machine};
-
-/// The default of `--boot-timeout`. It gives way to a longer time for a boot.
-const DEFAULT_TIMEOUT_SECONDS: u32 = 1800;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -51,7 +48,7 @@ pub(super) async fn wait(
     timeout_seconds: u32,
 ) -> Result<StepResult, Failure> {
     job.explain_timeout("the system has not booted, has no network route to the conductor, or has no cloud-init; check its console".to_owned());
-    if timeout_seconds == DEFAULT_TIMEOUT_SECONDS {
+    if timeout_seconds == DeploymentSpec::DEFAULT_BOOT_TIMEOUT_SECONDS {
         boot_wait::allow_boot(context, job, boot_wait::MARGIN).await?;
     }
     let called = context.cluster.replica.until(|state: &bessemer_domain::State| {

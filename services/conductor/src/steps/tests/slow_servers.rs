@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_domain::model::node::{Node, ProvisionState};
+use bessemer_domain::model::node::{DeploymentSpec, Node, ProvisionState};
 
 use super::machine::{Hardware, Machine};
 use super::world::World;
@@ -10,8 +10,16 @@ use super::{scenarios, site};
 
 /// Deploys with these keys in `driver_info`. Returns the node, and the minutes of each power-on.
 async fn deploy(keys: &[(&str, u32)], prepare: impl FnOnce(&mut Hardware)) -> (Node, Vec<u64>) {
-    // The default of `--wait-for-boot`, which follows the time for a boot.
-    let mut scenario = scenarios::direct_with_boot_timeout(1800);
+    deploy_with_timeout(None, keys, prepare).await
+}
+
+async fn deploy_with_timeout(
+    boot_timeout: Option<Duration>,
+    keys: &[(&str, u32)],
+    prepare: impl FnOnce(&mut Hardware),
+) -> (Node, Vec<u64>) {
+    let mut scenario =
+        scenarios::direct_with_boot_timeout(DeploymentSpec::boot_timeout_for(boot_timeout));
     scenario
         .spec
         .driver_info
@@ -77,4 +85,15 @@ async fn boot_loop_is_not_progress() {
 async fn agent_that_still_answers_is_stopped_before_the_system_is_booted() {
     let (node, starts) = deploy(&[], |it| it.false_power_offs = 2).await;
     assert_eq!((node.provision.state, starts.len()), (ProvisionState::Active, 2), "{node:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn chosen_boot_timeout_is_not_extended() {
+    for minutes in [29, 30, 31] {
+        let timeout = Some(Duration::from_mins(minutes));
+        let slow = |it: &mut Hardware| it.boot_time = Some(Duration::from_mins(40));
+        let (node, _) = deploy_with_timeout(timeout, &[], slow).await;
+        assert_eq!(node.provision.state, ProvisionState::DeployFailed, "{minutes} minutes");
+        assert!(format!("{node:?}").contains("the system has not booted"), "{node:?}");
+    }
 }
