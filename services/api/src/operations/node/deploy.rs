@@ -101,7 +101,7 @@ impl Api {
     pub(super) async fn deployment(
         &self,
         target: Target<'_>,
-        intent: Intent,
+        mut intent: Intent,
         request: v1::DeployNodeRequest,
         terms: &mut Terms,
         warnings: &mut Vec<String>,
@@ -111,6 +111,13 @@ impl Api {
         project::check_own_deployment(project, state, node)?;
         let mut given = request.deployment;
         let is_rest = requester.expects_ironic;
+        // Ironic's clients retry a failed rebuild with `active`. That replaces a system, so it is
+        // a rebuild, but it reads the image's source again as any deployment does.
+        let has_failed = node.provision.state == ProvisionState::DeployFailed;
+        if is_rest && intent == Intent::Deploy && has_failed && state.can_revert(node) {
+            intent = Intent::Rebuild;
+            terms.reset.insert(Part::Content);
+        }
         let rebuild = (intent == Intent::Rebuild)
             .then(|| Rebuild::new(state, node, given.as_ref(), terms, is_rest))
             .flatten();
