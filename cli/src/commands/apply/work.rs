@@ -92,7 +92,9 @@ impl Reconciler<'_> {
             };
             if matches!(step, Step::Rebuild(_)) {
                 warnings = request_warnings(&node, &goal);
-            } else if !machine.origin.is_empty() && !matches!(step, Step::Wait(_)) {
+            } else if matches!(step, Step::Set(_))
+                || (!machine.origin.is_empty() && !matches!(step, Step::Wait(_)))
+            {
                 warnings.extend(node.status.iter().flat_map(|it| it.order_warnings.clone()));
             }
             let node = follow(self.session, node, &goal, self.timeout, poll_interval(count), show)

@@ -10,6 +10,7 @@ mod list;
 pub(super) mod order;
 mod past;
 mod preview;
+mod removed;
 mod vif;
 mod watch;
 
@@ -127,7 +128,11 @@ impl Api {
         let untouched = NodeSpec::default();
         let is_held = caller.project.is_some();
         let depends_on_current = is_held || spec::depends_on_current(&request);
-        let freshness = if depends_on_current { Freshness::Latest } else { Freshness::Any };
+        let mut paths = request.update_mask.iter().flat_map(|it| &it.paths);
+        let sets_project = paths.any(|it| ["spec.owner", "spec.lessee"].contains(&it.as_str()));
+        let freshness =
+            if depends_on_current || sets_project { Freshness::Latest } else { Freshness::Any };
+        let mut requested = None;
         let node = self
             .mutate(caller, &request.node, freshness, |state, node| {
                 let current =
@@ -141,10 +146,15 @@ impl Api {
                             Some(validated_version(known(state, node)?, request.version)?);
                     }
                 }
+                requested =
+                    state.node(node).and_then(|it| removed::requested_spec(&it.spec, &changes));
                 Ok(CommandBody::UpdateNode { node, expected_version, changes })
             })
             .await?;
-        self.committed_node(requester, node)
+        let warning = requested.and_then(|requested| {
+            self.ledger.look(|state| removed::warning(&requested, &state.node(node)?.spec))
+        });
+        Ok(order::with_warnings(self.committed_node(requester, node)?, Vec::from_iter(warning)))
     }
 
     fn field_changes(

@@ -258,3 +258,32 @@ async fn a_node_is_shown_as_it_was_at_every_revision() {
     assert_eq!(refusal(api.client.get_node(other)).await.reason, "NODE_NOT_FOUND");
     api.stop().await;
 }
+
+#[tokio::test]
+async fn change_of_project_names_the_values_that_it_removes() {
+    let dir = tempfile::tempdir().unwrap();
+    let api = Running::with_conductor(dir.path()).await;
+    let spec = |project: &str| {
+        let fields =
+            ["image_source", "image_checksum", "kernel"].map(|key| (key.into(), text("x")));
+        v1::NodeSpec {
+            owner: project.into(),
+            lessee: project.into(),
+            instance_info: Some(Struct { fields: fields.into() }),
+            ..Default::default()
+        }
+    };
+    for (name, field) in [("owned", "spec.owner"), ("leased", "spec.lessee")] {
+        api.create(name).await;
+        let set = async |other: &str, project: &str| {
+            let request = update(name, &[field, other], spec(project));
+            api.client.update_node(request).await.unwrap().status.unwrap().order_warnings
+        };
+        assert_eq!(set("spec.instance_info", "red").await, [""; 0]);
+        let warning = set("spec.instance_info.kernel", "blue").await.concat();
+        let removed = "removed instance_info.image_checksum, instance_info.image_source;";
+        assert!(warning.contains(removed), "{field}: {warning}");
+        assert_eq!(set("spec.instance_info", "green").await, [""; 0], "all were given again");
+    }
+    api.stop().await;
+}

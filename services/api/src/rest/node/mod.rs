@@ -27,7 +27,7 @@ use std::sync::Arc;
 use self::instance::Association;
 use super::version::Microversion;
 use axum::extract::{Path, Query as Pairs};
-use axum::http::header::{ETAG, LOCATION};
+use axum::http::header::{ETAG, LOCATION, WARNING};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bessemer_domain::model::ids::NodeId;
@@ -289,6 +289,7 @@ pub(super) async fn update(
     }
     rest.api.ledger.look(|state| change.precheck(state, &asked, &body, id, expected))?;
     let is_freed = change.is_freed();
+    let mut warnings = Vec::new();
     if !change.mask.paths.is_empty() {
         let message = v1::UpdateNodeRequest {
             command_id: asked.command_id(&body.0, ""),
@@ -298,7 +299,8 @@ pub(super) async fn update(
             spec: Some(change.spec),
             update_mask: Some(change.mask),
         };
-        rest.api.update_node(&asked.requester(), message).await?;
+        let updated = rest.api.update_node(&asked.requester(), message).await?;
+        warnings = updated.status.unwrap_or_default().order_warnings;
         expected = 0;
     }
     if let Some(association) = change.association.take_if(|_| !is_freed) {
@@ -318,7 +320,21 @@ pub(super) async fn update(
     if let Some(association) = change.association {
         association.apply(&rest, &asked, &body, id).await?;
     }
-    committed(&rest, &asked, &id.to_string(), StatusCode::OK)
+    Ok(with_warnings(committed(&rest, &asked, &id.to_string(), StatusCode::OK)?, &warnings))
+}
+
+/// Ironic's bodies have no field for warnings, so they go into headers, as those of Kubernetes do.
+fn with_warnings(mut response: Response, warnings: &[String]) -> Response {
+    // Proxies limit the size of headers.
+    const CHARACTERS_MAX: usize = 1024;
+    for warning in warnings {
+        let is_plain = |it: &char| matches!(it, ' '..='~') && !"\"\\".contains(*it);
+        let text: String = warning.chars().filter(is_plain).take(CHARACTERS_MAX).collect();
+        if let Ok(value) = format!("299 - \"{text}\"").parse() {
+            response.headers_mut().append(WARNING, value);
+        }
+    }
+    response
 }
 
 /// `DELETE /v1/nodes/{node}`
