@@ -1,8 +1,9 @@
 //! Encryption of node secrets. They are sealed before they enter the log, so logs, events, backups
 //! and exports have no plaintext. The conductor unseals them to access the hardware.
 //!
-//! Secrets are recognized by their key names ([`bessemer_wire::mask`]). Values that were stored
-//! before keys were configured are read as plaintext, and sealed at their next write.
+//! [`bessemer_wire::mask::is_secret`] says which values are sealed, and [`node_values`] reads them.
+//! Values that were stored before keys were configured are read as plaintext, and sealed at their
+//! next write.
 //!
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
 //! release; programs should use `bessemer-client` and `bessemer-proto`.
@@ -12,6 +13,7 @@ mod pull_secret;
 mod registry;
 mod seal;
 mod unusable;
+mod values;
 
 pub use self::keys::{InvalidKeyRing, KeyRing, draw_key, generate_key};
 pub use self::registry::{check_pull_secrets, explain_login, registry_login};
@@ -19,3 +21,4 @@ pub use self::seal::{
     NotOpened, has_unsealed, keys_needed, opened, opened_instance_info, opened_step,
 };
 pub use self::unusable::unusable_keys;
+pub use self::values::{Section, node_values};

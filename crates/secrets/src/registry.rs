@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::pull_secret::PullSecret;
 use crate::seal::sealed;
-use crate::{KeyRing, NotOpened, opened, opened_instance_info};
+use crate::{KeyRing, NotOpened, Section, node_values};
 
 /// Ironic's key, in `instance_info` or `driver_info`.
 const PULL_SECRET: &str = "image_pull_secret";
@@ -44,8 +44,8 @@ struct Choice {
 fn choose(keys: Option<&KeyRing>, node: &Node, source: &str) -> Result<Choice, NotOpened> {
     let mut choice = Choice::default();
     let Some(repository) = repository_of(source) else { return Ok(choice) };
-    let of_instance = opened_instance_info(keys, node.id, &node.spec.instance_info)?;
-    let of_machine = opened(keys, node.id, &node.spec.driver_info)?;
+    let of_instance = node_values(keys, node, Section::InstanceInfo, |key| key == PULL_SECRET)?;
+    let of_machine = node_values(keys, node, Section::DriverInfo, |key| key == PULL_SECRET)?;
     let is_lent = !node.spec.lessee.is_empty();
     // What `driver_info` holds is hidden from owners, too.
     let is_owned = !node.spec.owner.is_empty();

@@ -8,14 +8,11 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{FieldChange, JsonMap, RequestedStep, Step};
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, Invalid};
-use bessemer_wire::mask;
+use bessemer_wire::mask::{self, SEALED_PREFIX as PREFIX};
 use ring::aead::{Aad, NONCE_LEN, Nonce};
 use serde_json::Value;
 
 use crate::KeyRing;
-
-/// The prefix of a sealed secret. The key's name follows, then the nonce and ciphertext in Base64.
-const PREFIX: &str = "sealed:v1:";
 
 /// A secret that cannot be opened.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -49,7 +46,7 @@ impl Binding<'_> {
 
 impl KeyRing {
     /// Seals every secret in a command before it is proposed. Values with an older key are resealed
-    /// with the newest.
+    /// with the newest, or stored in the clear if they are no secrets.
     ///
     /// # Errors
     /// [`Invalid`] naming a field whose sealed value does not belong there.
@@ -129,7 +126,8 @@ impl KeyRing {
         value: &mut Value,
     ) -> Result<(), Invalid> {
         let path = format!("{above}.{key}");
-        if mask::is_secret(key) {
+        let is_secret = mask::is_secret(key);
+        if is_secret || (sealed(value).is_some() && mask::may_be_sealed(key)) {
             let place = Binding { node, path: &path };
             if value.is_null() {
                 return Ok(());
@@ -147,6 +145,10 @@ impl KeyRing {
                     opened
                 }
             };
+            if !is_secret {
+                *value = plain;
+                return Ok(());
+            }
             *value = self.seal_one(&place, &plain).ok_or_else(|| {
                 let reason = "cannot be sealed";
                 Invalid::new(&field_of(&path), mask::MASK, reason)
@@ -286,7 +288,7 @@ pub(crate) fn opened_value(
 ) -> Result<Value, NotOpened> {
     let path = format!("{above}.{key}");
     match value {
-        Value::String(_) if mask::is_secret(key) && sealed(value).is_some() => match keys {
+        Value::String(_) if sealed(value).is_some() && mask::may_be_sealed(key) => match keys {
             Some(keys) => keys.open_one(&Binding { node, path: &path }, value),
             None => Err(NotOpened::NoKeys { place: path }),
         },
@@ -359,6 +361,33 @@ mod tests {
         assert_eq!(opened(Some(&ring), node(1), &sealed).unwrap(), info());
         let again = sealed_info(&ring, node(1), info());
         assert_ne!(again["redfish_password"], sealed["redfish_password"], "nonces differ");
+    }
+
+    const PUBLIC: [&str; 3] = ["ansible_key_file", "bootc_authorized_keys", "console_ssh_hostkey"];
+
+    #[test]
+    fn seal_leaves_listed_public_keys_in_the_clear() {
+        let (_file, ring) = ring(&[&draw_key().unwrap()]);
+        let public: JsonMap = PUBLIC.iter().map(|key| ((*key).to_owned(), json!("x"))).collect();
+        assert_eq!(sealed_info(&ring, node(1), public.clone()), public);
+        assert_eq!(mask::masked(&public), public);
+        assert!(!has_unsealed(&public));
+    }
+
+    #[test]
+    fn public_value_that_0_3_sealed_opens_and_survives_a_rotation() {
+        let [old, new] = [(); 2].map(|()| draw_key().unwrap());
+        let (_file, old_ring) = ring(&[&old]);
+        let (_file, both) = ring(&[&new, &old]);
+        for key in PUBLIC {
+            let place = Binding { node: node(1), path: &format!("driver_info.{key}") };
+            let value = old_ring.seal_one(&place, &json!("x")).unwrap();
+            let stored = JsonMap::from_iter([(key.to_owned(), value)]);
+            assert_eq!(opened(Some(&old_ring), node(1), &stored).unwrap()[key], "x");
+            assert_eq!(mask::masked(&stored)[key], mask::MASK);
+            assert_eq!(sealed_info(&old_ring, node(1), stored.clone()), stored);
+            assert_eq!(sealed_info(&both, node(1), stored)[key], "x");
+        }
     }
 
     #[test]

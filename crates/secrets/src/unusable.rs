@@ -44,7 +44,7 @@ impl Trial<'_> {
             (Value::Array(items), _) => {
                 items.iter().for_each(|it| self.value(node, above, key, it))
             }
-            (_, Some((name, _))) if bessemer_wire::mask::is_secret(key) => {
+            (_, Some((name, _))) if bessemer_wire::mask::may_be_sealed(key) => {
                 let works = self.has_opened.entry(name.to_owned()).or_default();
                 *works = *works || opened_value(self.keys, node, above, key, value).is_ok();
             }

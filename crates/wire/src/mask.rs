@@ -1,6 +1,7 @@
 //! Secrets in `driver_info` and `instance_info`: masked in responses, and restored in updates.
 
 use bessemer_domain::model::node::{FieldChange, JsonMap};
+use bessemer_domain::model::secret::{holds_secret, is_secret_key};
 use bessemer_domain::{CommandBody, Invalid};
 use serde_json::Value;
 
@@ -9,10 +10,31 @@ use crate::redact;
 /// Replaces a secret in responses. In an update, it keeps the stored secret.
 pub const MASK: &str = "******";
 
+/// The start of a sealed value. The key's name follows, then the nonce and ciphertext in Base64.
+pub const SEALED_PREFIX: &str = "sealed:v1:";
+
 /// Whether the value of this key is a secret.
 #[must_use]
 pub fn is_secret(key: &str) -> bool {
-    bessemer_domain::model::secret::is_secret_key(key)
+    holds_secret(key)
+}
+
+/// Whether a stored value of this key may be sealed, and is then masked. Versions up to 0.3.0 also
+/// sealed public values, such as `bootc_authorized_keys`.
+#[must_use]
+pub fn may_be_sealed(key: &str) -> bool {
+    is_secret_key(key) || is_secret(key)
+}
+
+/// Whether the entry has such a key at any depth.
+#[must_use]
+pub fn may_hold_sealed(key: &str, value: &Value) -> bool {
+    match value {
+        _ if may_be_sealed(key) => true,
+        Value::Object(object) => object.iter().any(|(key, value)| may_hold_sealed(key, value)),
+        Value::Array(items) => items.iter().any(|item| may_hold_sealed(key, item)),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => false,
+    }
 }
 
 /// Whether a key holds the address of a BMC. Earlier versions stored one with a login in it.
@@ -60,6 +82,7 @@ pub fn masked(object: &JsonMap) -> JsonMap {
 pub(crate) fn masked_value(key: &str, value: &Value) -> Value {
     match value {
         _ if is_secret(key) => MASK.into(),
+        Value::String(text) if text.starts_with(SEALED_PREFIX) && may_be_sealed(key) => MASK.into(),
         Value::String(address) if is_address(key) => redact::without_login(address).into(),
         Value::Object(object) => masked(object).into(),
         Value::Array(items) => items.iter().map(|item| masked_value(key, item)).collect(),
@@ -70,7 +93,7 @@ pub(crate) fn masked_value(key: &str, value: &Value) -> Value {
 /// Whether any secret was sent back masked.
 pub(crate) fn holds_mask(key: &str, value: &Value) -> bool {
     match value {
-        Value::String(text) => is_secret(key) && text == MASK,
+        Value::String(text) => text == MASK && may_be_sealed(key),
         Value::Object(object) => object.iter().any(|(key, value)| holds_mask(key, value)),
         Value::Array(items) => items.iter().any(|item| holds_mask(key, item)),
         Value::Null | Value::Bool(_) | Value::Number(_) => false,

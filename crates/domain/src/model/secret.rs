@@ -1,9 +1,18 @@
 //! The keys whose values are secrets.
 
+use super::node::is_listed_as_secret;
+
 const WORDS: [&str; 6] = ["password", "passwd", "secret", "token", "key", "credential"];
 
 /// Whether the value under this key of `driver_info`, `instance_info` or a step's arguments is a
-/// secret.
+/// secret. `keys.tsv` decides for the keys that it lists, and the name for any other.
+#[must_use]
+pub fn holds_secret(key: &str) -> bool {
+    is_listed_as_secret(key).unwrap_or_else(|| is_secret_key(key))
+}
+
+/// Whether the key's name suggests a secret. `decide` uses this, and versions up to 0.3.0 have
+/// sealed values by it, so it must never change.
 #[must_use]
 pub fn is_secret_key(key: &str) -> bool {
     let key = key.to_ascii_lowercase();

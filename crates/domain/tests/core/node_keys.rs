@@ -5,6 +5,7 @@ use std::fmt::Write;
 use std::path::Path;
 
 use bessemer_domain::model::node::{KEYS, Support};
+use bessemer_domain::model::secret::holds_secret;
 
 use crate::generated::assert_stored;
 
@@ -19,6 +20,7 @@ The keys of `driver_info`, `instance_info` and `properties` that have a meaning 
 - **Unsupported** keys have no effect. `bessemer node validate` and `bessemer doctor` report them, unless the value is empty or
   means the same as leaving the key out.
 - **Harmless** keys have no effect, and need none.
+- **Secret** keys are [masked and sealed](security.md#secrets-of-nodes).
 
 Other keys are stored and otherwise ignored. One that resembles an honoured key is reported as a probable misspelling. A `*`
 stands for any ending. `capabilities` is a key of both `properties` and `instance_info`.
@@ -39,8 +41,14 @@ fn page_is_up_to_date() {
                 Support::Unsupported => "unsupported",
                 Support::Harmless => "harmless",
             };
-            writeln!(page, "| `{}` | {support} | {} |", key.name, key.note.replace('|', "\\|"))
-                .unwrap();
+            let secret = if holds_secret(key.name) { ", secret" } else { "" };
+            writeln!(
+                page,
+                "| `{}` | {support}{secret} | {} |",
+                key.name,
+                key.note.replace('|', "\\|")
+            )
+            .unwrap();
         }
     }
     assert_eq!(page.lines().filter(|line| line.starts_with("| `")).count(), KEYS.len());

@@ -174,7 +174,7 @@ fn fingerprint<M: Mutation>(operation: &str, message: &M) -> u64 {
 
 fn hide_secrets(object: &mut Struct) {
     for (key, value) in &mut object.fields {
-        if mask::is_secret(key) {
+        if mask::may_be_sealed(key) {
             value.kind = None;
         } else {
             hide_within(value);

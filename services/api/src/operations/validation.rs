@@ -13,6 +13,7 @@ use bessemer_domain::queries::access::{View, check_granted};
 use bessemer_domain::queries::readiness;
 use bessemer_hardware::HardwareError;
 use bessemer_proto::v1;
+use bessemer_secrets::KeyRing;
 use bessemer_wire::{deployment, redact};
 
 use crate::operations::api::Api;
@@ -38,7 +39,7 @@ impl Api {
         // The checks need the `driver_info` that a lessee's view lacks.
         let own = view.is_partial().then(|| state.since_handover(node));
         let node = own.as_ref().unwrap_or(node);
-        let deploy = match requested(node, given) {
+        let deploy = match requested(self.keys.as_ref(), node, given) {
             None => {
                 Err("no deployment is given, nor does instance_info describe one (image_source, …)"
                     .to_owned())
@@ -82,7 +83,8 @@ impl Api {
     /// The errors in a node's settings. Unlike [`Self::verdicts`], ignores setup that is merely
     /// incomplete.
     pub(crate) fn problems(&self, state: &State, node: &Node) -> Vec<String> {
-        let described = describes_deployment(node).then(|| described_deployment(node));
+        let described =
+            describes_deployment(node).then(|| described_deployment(self.keys.as_ref(), node));
         let deploy = described.map(|given| {
             let given = without_glance_layout(given?);
             // A list of all nodes does not query the caches.
@@ -174,6 +176,7 @@ fn driven(state: &State, node: &Node) -> Result<(), String> {
 
 /// The deployment to validate; `None` if there is none.
 fn requested(
+    keys: Option<&KeyRing>,
     node: &Node,
     given: Option<&v1::DeploymentSpec>,
 ) -> Option<Result<v1::DeploymentSpec, String>> {
@@ -183,7 +186,7 @@ fn requested(
             Some(Ok(deployment::spec_to_proto(&held.asked())))
         }
         (None, None) if node.spec.instance_info.is_empty() => None,
-        (None, _) => Some(described_deployment(node)),
+        (None, _) => Some(described_deployment(keys, node)),
     }
 }
 

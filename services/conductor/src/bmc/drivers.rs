@@ -98,7 +98,9 @@ impl Drivers for HardwareTypes {
     ) -> Result<Box<dyn Bmc>, HardwareError> {
         let spec = state.node(node).map(|node| &node.spec);
         let driver = spec.map_or("", |spec| spec.driver.as_str());
-        let opened = spec.map(|spec| secrets::opened(self.keys.as_ref(), node, &spec.driver_info));
+        let opened = state.node(node).map(|node| {
+            secrets::node_values(self.keys.as_ref(), node, secrets::Section::DriverInfo, |_| true)
+        });
         let driver_info = opened
             .transpose()
             .map_err(|error| HardwareError::Secret { reason: error.to_string() })?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bessemer_domain::model::ids::{NodeId, PlanId};
-use bessemer_domain::model::node::{Deployment, Node, Plan, PlanKind, Step};
+use bessemer_domain::model::node::{Deployment, JsonMap, Node, Plan, PlanKind, Step};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::queries::effects::{Begun, begun};
 use bessemer_domain::queries::readiness::Ramdisks;
@@ -12,7 +12,7 @@ use bessemer_hardware::HardwareError;
 use bessemer_runtime::chain;
 use bessemer_runtime::proxy::Proxy;
 use bessemer_runtime::tls::Transport;
-use bessemer_secrets::KeyRing;
+use bessemer_secrets::{KeyRing, Section, node_values};
 
 use super::job::{Failure, Job};
 use super::programs::Programs;
@@ -81,6 +81,17 @@ pub(super) fn node_if(
     condition: impl FnOnce(&Node) -> bool,
 ) -> Option<Arc<Node>> {
     read(context, job, |state, node| condition(node).then(|| with_root_disk(state, node))).ok()?
+}
+
+/// [`node_values`], with this conductor's keys.
+pub(super) fn values_of(
+    context: &Context,
+    node: &Node,
+    section: Section,
+    wanted: impl Fn(&str) -> bool,
+) -> Result<JsonMap, Failure> {
+    node_values(context.settings.keys.as_ref(), node, section, wanted)
+        .map_err(|error| Failure::new(Reason::SecretNotOpened, error.to_string()))
 }
 
 /// Reads the state, with the node as it is recorded.

@@ -1,7 +1,5 @@
 //! Steps that the agent's plug-ins implement.
 
-use std::collections::BTreeMap;
-
 use bessemer_domain::model::node::{
     AGENT_PRIORITIES, ConfigDrive, DeployInterface, JsonMap, Node, Plan, PlanKind, RequestedStep,
     STEP_ARGS_BYTES_MAX, StepResult, StepStatus, check_offered,
@@ -11,11 +9,11 @@ use bessemer_domain::{CommandBody, Reason};
 use bessemer_proto::v1::PluginTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
-use bessemer_secrets::{opened_instance_info, opened_step};
+use bessemer_secrets::{Section, opened_step};
 use serde_json::{Value, json};
 
 use super::agent_task::{follow, start, unexpected};
-use super::context::{Context, deploy_plan, node_of};
+use super::context::{Context, deploy_plan, node_of, values_of};
 use super::job::{Failure, Job};
 use super::{boot_agent, config_drive, playbook};
 use crate::agent::sessions::Session;
@@ -126,7 +124,9 @@ fn began_before_boot(node: &Node) -> bool {
 }
 
 fn task(context: &Context, node: &Node, step: &RequestedStep) -> Result<PluginTask, Failure> {
-    let mut input = input(node, step);
+    let driver_info =
+        values_of(context, node, Section::DriverInfo, |key| key.starts_with(FOR_AGENT))?;
+    let mut input = input(node, &driver_info, step);
     if node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Deploy)
         && node
             .deployment
@@ -148,10 +148,7 @@ fn task(context: &Context, node: &Node, step: &RequestedStep) -> Result<PluginTa
 
 /// Adds what an installer needs: `instance_info`, and the config drive as a volume and in parts.
 fn add_instance(context: &Context, node: &Node, input: &mut Value) -> Result<(), Failure> {
-    let mut info =
-        opened_instance_info(context.settings.keys.as_ref(), node.id, &node.spec.instance_info)
-            .map_err(|error| Failure::new(Reason::SecretNotOpened, error.to_string()))?;
-    info.remove("configdrive");
+    let mut info = values_of(context, node, Section::InstanceInfo, |key| key != "configdrive")?;
     info.extend(
         config_drive::encoded(context, node)?.map(|drive| ("configdrive".to_owned(), drive.into())),
     );
@@ -169,7 +166,7 @@ fn add_instance(context: &Context, node: &Node, input: &mut Value) -> Result<(),
 const FOR_AGENT: &str = "agent_";
 
 /// The plug-in's input, except for the fields that the agent adds.
-fn input(node: &Node, step: &RequestedStep) -> Value {
+fn input(node: &Node, driver_info: &JsonMap, step: &RequestedStep) -> Value {
     let deployment = node.deployment.as_ref().map(|deployment| {
         json!({
             "id": deployment.id,
@@ -178,9 +175,6 @@ fn input(node: &Node, step: &RequestedStep) -> Value {
             "root_device_hints": deployment.spec.root_device,
         })
     });
-    let driver_info = node.spec.driver_info.iter();
-    let driver_info: BTreeMap<_, _> =
-        driver_info.filter(|(key, _)| key.starts_with(FOR_AGENT)).collect();
     json!({
         "step": step.step,
         "args": step.args,

@@ -3,6 +3,7 @@
 //!
 //! The table is `keys.tsv`. `docs/reference/node-keys.md` is generated from it.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use serde_json::Value;
@@ -45,13 +46,31 @@ pub struct Key {
     pub note: &'static str,
 }
 
+fn rows() -> impl Iterator<Item = [&'static str; 7]> {
+    include_str!("keys.tsv").lines().skip(1).map(|line| {
+        let columns: Vec<_> = line.split('\t').collect();
+        columns.try_into().unwrap_or_else(|_| panic!("a row of keys.tsv has 7 columns: {line}"))
+    })
+}
+
+/// Whether the table calls this key a secret; `None` if it has no row of that exact name.
+pub(crate) fn is_listed_as_secret(key: &str) -> Option<bool> {
+    static SECRETS: LazyLock<BTreeMap<&str, bool>> = LazyLock::new(|| {
+        let entries = rows().filter_map(|[_, name, _, secret, ..]| match secret {
+            "yes" => Some((name, true)),
+            "no" => Some((name, false)),
+            "by name" => None,
+            other => panic!("keys.tsv has `{other}` in the column `secret`"),
+        });
+        entries.collect()
+    });
+    SECRETS.get(key).copied()
+}
+
 /// All keys.
 pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
-    let row = |line: &'static str| {
-        let columns: Vec<_> = line.split('\t').collect();
-        let [section, name, support, hardware_type, harmless_values, note] = columns[..] else {
-            panic!("a row of keys.tsv has six columns: {line}");
-        };
+    let row = |columns: [&'static str; 7]| {
+        let [section, name, support, _, hardware_type, harmless_values, note] = columns;
         let support = match support {
             "honoured" => Support::Honoured,
             "unsupported" => Support::Unsupported,
@@ -60,7 +79,7 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         };
         Key { section, name, support, hardware_type, harmless_values, note }
     };
-    include_str!("keys.tsv").lines().skip(1).map(row).collect()
+    rows().map(row).collect()
 });
 
 /// A key of a node that does not have the effect that its author expects.
@@ -186,6 +205,14 @@ mod tests {
         let (driver_info, properties) = (object(driver_info), object(properties));
         let spec = NodeSpec { driver_info, properties, ..NodeSpec::default() };
         key_problems(&spec).into_iter().map(|problem| problem.message).collect()
+    }
+
+    #[test]
+    fn rows_of_one_name_agree_on_whether_it_is_secret() {
+        for [_, name, _, secret, ..] in rows() {
+            let expected = (!name.ends_with('*')).then_some(secret == "yes");
+            assert_eq!(is_listed_as_secret(name), expected, "{name}");
+        }
     }
 
     #[test]

@@ -82,6 +82,7 @@ pub use inventory::{
     PciDevice,
 };
 pub use kernel_arguments::KernelArguments;
+pub(crate) use keys::is_listed_as_secret;
 pub(crate) use keys::key_findings;
 pub use keys::{KEYS, Key, KeyProblem, Support, key_problems};
 pub use machine::{

@@ -53,7 +53,7 @@ impl Api {
                 ImageDownloadSource::Local.as_str().clone_into(&mut given.image_download_source);
             }
             if requester.expects_ironic && given.bootc.is_none() {
-                given.bootc = bootc_options(node);
+                given.bootc = bootc_options(self.keys.as_ref(), node);
             }
         }
     }

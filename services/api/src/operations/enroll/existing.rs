@@ -24,7 +24,8 @@ pub(super) fn changes(
         // The key of another driver's password would not be used.
         let is_same_protocol = given.hardware_type().map(|it| it.key_prefix())
             == current.hardware_type().map(|it| it.key_prefix());
-        let is_login = mask::is_secret(key) || key.ends_with("_username");
+        let is_login =
+            mask::is_secret(key) || key.ends_with("_username") || key == "console_ssh_hostkey";
         if is_same_protocol && (is_login || (key == "redfish_verify_ca" && !weakens(value, stored)))
         {
             machine.updated.push(key.clone());

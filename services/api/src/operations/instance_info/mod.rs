@@ -9,6 +9,8 @@ use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, ImageType, JsonMap, Node, glance_image,
 };
 use bessemer_proto::v1;
+use bessemer_secrets::{KeyRing, Section, node_values};
+use bessemer_wire::mask;
 use serde_json::Value;
 
 use self::values::{texts, whole};
@@ -28,16 +30,21 @@ pub(crate) struct ProvisionExtras {
 ///
 /// # Errors
 /// A message that names the invalid key and the problem.
-pub(crate) fn described_deployment(node: &Node) -> Result<v1::DeploymentSpec, String> {
-    described(node, ProvisionExtras::default()).map_err(|fault| fault.0)
+pub(crate) fn described_deployment(
+    keys: Option<&KeyRing>,
+    node: &Node,
+) -> Result<v1::DeploymentSpec, String> {
+    described(keys, node, ProvisionExtras::default()).map_err(|fault| fault.0)
 }
 
 /// The deployment that the node's `instance_info` describes.
 pub(crate) fn described(
+    keys: Option<&KeyRing>,
     node: &Node,
     brought: ProvisionExtras,
 ) -> Result<v1::DeploymentSpec, Malformed> {
-    let info = Info(&node.spec.instance_info);
+    let values = readable(keys, node)?;
+    let info = Info(&values);
     let interface = if info.has("deploy_interface") {
         node.spec.instance_deploy_interface().map_err(|it| Malformed(it.to_string()))?
     } else {
@@ -62,7 +69,7 @@ pub(crate) fn described(
     };
     let config_drive = match brought.config_drive {
         Some(drive) => Some(drive),
-        None => match node.spec.instance_info.get("configdrive") {
+        None => match values.get("configdrive") {
             Some(drive) => config_drive::read(drive)?,
             None => None,
         },
@@ -103,6 +110,12 @@ pub(crate) fn described(
     })
 }
 
+/// The node's `instance_info` without its secrets, which no deployment holds.
+fn readable(keys: Option<&KeyRing>, node: &Node) -> Result<JsonMap, Malformed> {
+    node_values(keys, node, Section::InstanceInfo, |key| !mask::is_secret(key))
+        .map_err(|error| Malformed(format!("{error}; set it again")))
+}
+
 /// The node's deploy interface. As in Ironic, a simulated node defaults to `fake`, unless it is
 /// given something to deploy.
 pub(crate) fn deploy_interface(node: &Node) -> DeployInterface {
@@ -125,9 +138,12 @@ pub(crate) fn describes_deployment(node: &Node) -> bool {
 
 /// The deployment for an adoption: from `instance_info`, or else a placeholder for an external
 /// installation.
-pub(crate) fn of_adoption(node: &Node) -> Result<v1::DeploymentSpec, Malformed> {
+pub(crate) fn of_adoption(
+    keys: Option<&KeyRing>,
+    node: &Node,
+) -> Result<v1::DeploymentSpec, Malformed> {
     if describes_deployment(node) {
-        return described(node, ProvisionExtras::default());
+        return described(keys, node, ProvisionExtras::default());
     }
     // `undeploy` leaves a `noop` deployment running, and powers off any other.
     let interface = if node.spec.deploy_interface() == DeployInterface::Noop {
@@ -144,6 +160,7 @@ pub(crate) fn of_adoption(node: &Node) -> Result<v1::DeploymentSpec, Malformed> 
 /// The deployment for a rebuild: from `instance_info`, or else based on the node's current one.
 /// `None` repeats the current one.
 pub(crate) fn of_rebuild(
+    keys: Option<&KeyRing>,
     node: &Node,
     brought: ProvisionExtras,
 ) -> Result<Option<v1::DeploymentSpec>, Malformed> {
@@ -158,7 +175,7 @@ pub(crate) fn of_rebuild(
         .as_ref()
         .filter(|held| !describes_deployment(node) && !is_adopted(&held.spec));
     if held.is_none() {
-        return described(node, brought).map(Some);
+        return described(keys, node, brought).map(Some);
     }
     let ProvisionExtras { config_drive, deploy_steps } = brought;
     let mut root_device = root_device(node)?;
@@ -221,8 +238,8 @@ fn bootc(
 }
 
 /// The node's options for `bootc`. [`described`] has refused malformed ones.
-pub(crate) fn bootc_options(node: &Node) -> Option<v1::BootcOptions> {
-    bootc(&Info(&node.spec.instance_info), DeployInterface::Bootc).ok().flatten()
+pub(crate) fn bootc_options(keys: Option<&KeyRing>, node: &Node) -> Option<v1::BootcOptions> {
+    bootc(&Info(&readable(keys, node).ok()?), DeployInterface::Bootc).ok().flatten()
 }
 
 /// The `anaconda` options.
@@ -353,7 +370,7 @@ mod tests {
             command_id: CommandId::new(Uuid::nil()),
             event: Event::NodeCreated { name: None, spec: Arc::new(spec) },
         };
-        described_deployment(State::of_subjects([&created]).node(id).unwrap())
+        described_deployment(None, State::of_subjects([&created]).node(id).unwrap())
     }
 
     #[test]

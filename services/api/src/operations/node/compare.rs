@@ -4,7 +4,7 @@ use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{Deployment, ImageChecksum, JsonMap, Node};
 use bessemer_domain::queries::comparison::{Request, compare};
 use bessemer_proto::v1;
-use bessemer_secrets::{opened, opened_instance_info};
+use bessemer_secrets::{Section, node_values};
 use bessemer_wire::{Failure, json, mask};
 
 use super::{Api, Freshness, NodeReference, Requester};
@@ -20,8 +20,7 @@ impl Api {
         let state = self.state(Freshness::Latest).await?;
         let node = request.node.parse::<NodeReference>()?.find(&state)?;
         let spec = request.spec.unwrap_or_default();
-        let instance_info =
-            opened_instance_info(self.keys.as_ref(), node.id, &node.spec.instance_info);
+        let instance_info = node_values(self.keys.as_ref(), node, Section::InstanceInfo, |_| true);
         let mut response = v1::CompareSecretsResponse::default();
         for (field, given, stored) in [
             ("spec.driver_info", spec.driver_info, self.unsealed_driver_info(node)),
@@ -31,7 +30,8 @@ impl Api {
             let masked = mask::masked(&given);
             let different = given
                 .iter()
-                .filter(|(key, value)| masked[*key] != **value && stored.get(*key) != Some(value));
+                .filter(|(key, value)| masked[*key] != **value || mask::may_hold_sealed(key, value))
+                .filter(|(key, value)| *value != mask::MASK && stored.get(*key) != Some(value));
             response.paths.extend(different.map(|(key, _)| format!("{field}.{key}")));
         }
         Ok(response)
@@ -97,7 +97,7 @@ impl Api {
 
     /// Secrets whose key is lost stay sealed, so they differ from any that a client gives.
     pub(crate) fn unsealed_driver_info(&self, node: &Node) -> JsonMap {
-        let stored = &node.spec.driver_info;
-        opened(self.keys.as_ref(), node.id, stored).unwrap_or_else(|_| stored.clone())
+        node_values(self.keys.as_ref(), node, Section::DriverInfo, |_| true)
+            .unwrap_or_else(|_| node.spec.driver_info.clone())
     }
 }

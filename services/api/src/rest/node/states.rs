@@ -152,17 +152,19 @@ pub(in crate::rest) async fn provision(
         command_id: asked.command_id(&body.0, ""),
     };
     let (api, requester) = (ask.api, &asked.requester());
+    let keys = api.keys.as_ref();
     match verb {
         Verb::Deploy => {
-            let deploy = ask.deployment(|node| instance_info::described(node, brought).map(Some));
+            let deploy =
+                ask.deployment(|node| instance_info::described(keys, node, brought).map(Some));
             api.deploy_node(requester, deploy.await?).await?
         }
         Verb::Rebuild => {
-            let deploy = ask.deployment(|node| instance_info::of_rebuild(node, brought));
+            let deploy = ask.deployment(|node| instance_info::of_rebuild(keys, node, brought));
             api.rebuild_node(requester, deploy.await?).await?
         }
         Verb::Adopt => {
-            let deploy = ask.deployment(|node| instance_info::of_adoption(node).map(Some));
+            let deploy = ask.deployment(|node| instance_info::of_adoption(keys, node).map(Some));
             api.adopt_node(requester, deploy.await?).await?
         }
         Verb::Clean => api.clean_node(requester, ask.cleaning(&clean_steps, runbook)?).await?,

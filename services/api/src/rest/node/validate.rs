@@ -26,7 +26,7 @@ pub(in crate::rest) async fn validate(
     let node = node.find(&state)?;
     let mut told: Map<_, _> = KINDS.iter().map(|(field, _)| without_work(node, field)).collect();
     let fake = (deploy_interface(node) == DeployInterface::Fake)
-        .then(|| described_deployment(node).ok())
+        .then(|| described_deployment(rest.api.keys.as_ref(), node).ok())
         .flatten();
     for (interface, verdict) in
         rest.api.verdicts(&asked.requester(), &state, node, fake.as_ref()).await

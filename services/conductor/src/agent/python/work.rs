@@ -177,7 +177,7 @@ async fn deploy_step(
 /// The node's `instance_info` without its secrets, and with the deployment's image.
 fn instance_info(node: &Node) -> JsonMap {
     let mut info = node.spec.instance_info.clone();
-    info.retain(|key, _| !mask::is_secret(key));
+    info.retain(|key, _| !mask::may_be_sealed(key));
     if let Some(image) =
         node.deployment.as_ref().and_then(|deployment| deployment.spec.image.as_ref())
     {

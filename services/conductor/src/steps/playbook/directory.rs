@@ -4,11 +4,12 @@
 use std::path::{Path, PathBuf};
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::node::Node;
+use bessemer_domain::model::node::{JsonMap, Node};
+use bessemer_secrets::Section;
 use serde_json::Value;
 
 use crate::config::AnsibleConfig;
-use crate::steps::context::Context;
+use crate::steps::context::{Context, values_of};
 use crate::steps::job::Failure;
 
 const IMPORT_DEPTH_MAX: usize = 8;
@@ -17,6 +18,8 @@ pub(super) struct Directory<'a> {
     pub(super) config: &'a AnsibleConfig,
     pub(super) node: &'a Node,
     pub(super) path: PathBuf,
+    /// The `ansible_*` keys of `driver_info`.
+    settings: JsonMap,
 }
 
 impl<'a> Directory<'a> {
@@ -28,7 +31,9 @@ impl<'a> Directory<'a> {
             );
             return Err(Failure::new(Reason::AnsibleNotConfigured, message));
         };
-        let mut directory = Self { config, node, path: config.playbooks_dir.clone() };
+        let settings =
+            values_of(context, node, Section::DriverInfo, |key| key.starts_with("ansible_"))?;
+        let mut directory = Self { config, node, path: config.playbooks_dir.clone(), settings };
         if let Some(named) = directory.setting("ansible_playbooks_path") {
             let message = format!(
                 "driver_info.ansible_playbooks_path `{named}` is not a directory in {}; move it \
@@ -49,8 +54,8 @@ impl<'a> Directory<'a> {
         Ok(directory)
     }
 
-    pub(super) fn setting(&self, key: &str) -> Option<&'a str> {
-        self.node.spec.driver_info.get(key).and_then(Value::as_str).filter(|text| !text.is_empty())
+    pub(super) fn setting(&self, key: &str) -> Option<&str> {
+        self.settings.get(key).and_then(Value::as_str).filter(|text| !text.is_empty())
     }
 
     pub(super) fn user(&self) -> &str {

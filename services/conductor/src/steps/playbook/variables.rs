@@ -4,11 +4,12 @@ use bessemer_domain::model::node::{
     BootMode, Deployment, ImageDownloadSource, ImageSpec, JsonMap, Node, PartitionLayout,
 };
 use bessemer_image::format;
+use bessemer_secrets::Section;
 use serde_json::{Value, json};
 
 use super::directory::Directory;
 use crate::http::origin;
-use crate::steps::context::Context;
+use crate::steps::context::{Context, values_of};
 use crate::steps::image::raw_source;
 use crate::steps::image_request::prepare_request;
 use crate::steps::job::{Failure, Job};
@@ -120,12 +121,10 @@ async fn image(
     image["type"] = if spec.partitions.is_some() { "partition" } else { "whole-disk" }.into();
     image["mem_req"] =
         ((image["size_bytes"].as_u64().unwrap_or_default() >> 20) + SPARE_MIB).into();
-    for (key, value) in &node.spec.instance_info {
-        if let Some(name) = key
-            .strip_prefix("image_")
-            .filter(|it| !it.contains("secret") && image.get(it).is_none())
-        {
-            image[name] = value.clone();
+    let is_passed = |key: &str| key.starts_with("image_") && !key.contains("secret");
+    for (key, value) in values_of(context, node, Section::InstanceInfo, is_passed)? {
+        if let Some(name) = key.strip_prefix("image_").filter(|it| image.get(it).is_none()) {
+            image[name] = value;
         }
     }
     Ok(image)
