@@ -52,9 +52,6 @@ const SNAPSHOT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The timeout for fetching the member list from the leader.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// With at most this many processors, waking another thread for a request costs more than it saves.
-const PROCESSORS_FEW: usize = 2;
-
 /// The result of a proposal.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Proposed {
@@ -526,15 +523,12 @@ impl Ledger {
 
     /// Spawns a server task. With few processors it runs on the ledger's thread, which saves a
     /// wakeup for each request; otherwise on the caller's runtime. It must not block or compute for
-    /// long, because that can stall Raft.
+    /// long, because that can stall Raft. `TOKIO_WORKER_THREADS` overrides the number of processors.
     pub fn serve<T: Send + 'static>(
         &self,
         serving: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
-        match std::thread::available_parallelism() {
-            Ok(processors) if processors.get() > PROCESSORS_FEW => tokio::spawn(serving),
-            Ok(_) | Err(_) => self.ledger_thread.spawn(serving),
-        }
+        self.ledger_thread.serve(serving)
     }
 
     /// Shuts down gracefully. Acknowledged writes are durable even without this call.

@@ -64,6 +64,9 @@ pub fn free_port() -> u16 {
 /// The timeout after SIGTERM. Longer than any service's grace period.
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 
+/// Gives services the threading of a host with many cores, unless the environment sets another.
+const WORKER_THREADS: (&str, &str) = ("TOKIO_WORKER_THREADS", "4");
+
 /// A process with its log. Killed when dropped.
 #[derive(Debug)]
 pub struct Process {
@@ -124,6 +127,7 @@ impl Process {
             .host
             .command(&self.program)
             .args(&self.arguments)
+            .envs(std::env::var_os(WORKER_THREADS.0).is_none().then_some(WORKER_THREADS))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)

@@ -67,6 +67,8 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<()> {
     };
     let options = Options { conductors: CONDUCTORS, caches: 2, network, ..Options::default() };
     let mut cluster = Cluster::start(&options).await?;
+    let log = std::fs::read_to_string(cluster.home().join("api-1.log"))?;
+    log.lines().filter(|it| it.contains("requests run on")).for_each(|line| println!("{line}"));
     let outcome = run(arguments, seed, &mut cluster).await;
     outcome.map_err(|error| cluster.with_logs(&error))
 }
