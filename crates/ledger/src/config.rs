@@ -118,7 +118,7 @@ impl Config {
             replication_lag_threshold: self.keep_entries.max(self.snapshot_every_entries),
             purge_batch_size: PURGE_ENTRIES,
             max_payload_entries: ENTRIES_IN_MESSAGE_MAX,
-            backoff: BACKOFF.to_owned(),
+            backoff: Some(BACKOFF.to_owned()),
             // A member that was cut off does not disturb the others when it comes back.
             enable_pre_vote: Some(true),
 

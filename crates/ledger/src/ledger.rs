@@ -168,8 +168,13 @@ impl Ledger {
             moved: moved.clone(),
         };
         let clients = Clients::new(dialler);
-        let network =
-            Network::new(clients.clone(), config.silence_max(), Arc::clone(&store), tasks.token());
+        let network = Network::new(
+            clients.clone(),
+            config.silence_max(),
+            Arc::clone(&store),
+            stopping.clone(),
+            tasks.token(),
+        );
         let awaited = network.awaited.clone();
         let is_empty = log.clone().get_log_state().await.map_err(data_dir)?.last_log_id.is_none()
             && views.view.reached().last_applied.is_none();

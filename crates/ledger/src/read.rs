@@ -173,10 +173,9 @@ pub(crate) async fn read_index(route: &Route) -> Result<u64, Failure> {
 
 /// Confirms with fresh requests that a quorum has seen no later vote.
 ///
-/// openraft's own check mistakes the response to an earlier message for one to the last message
-/// without entries (0.10.0-alpha.37, `InflightAppendQueue::drain_acked`). A leader that was paused
-/// during an election would then believe that it still leads. Pre-votes have no side effects, and
-/// their responses carry the voter's own vote.
+/// openraft's own check counts heartbeats, and `network::heartbeat` lets a late response acknowledge
+/// a later one. A leader that was paused during an election would then believe that it still leads.
+/// Pre-votes have no side effects, and their responses carry the voter's own vote.
 async fn confirm_vote(route: &Route, vote: Vote) -> Result<(), Failure> {
     let voters: BTreeMap<_, _> = {
         let metrics = route.raft.metrics();

@@ -3,7 +3,7 @@
 use bessemer_proto::raft::v1 as pb;
 use openraft::alias::LogIdOf;
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::Status;
@@ -93,26 +93,27 @@ pub(super) fn append_from_pb(
     })
 }
 
-pub(super) fn appended_to_pb(result: StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
+pub(super) fn appended_to_pb(result: AppendResult<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Result as Answer;
     let answer = match result {
         Ok(matched) => Answer::Matched(pb::Matched { log_id: matched.map(log_id_to_pb) }),
-        Err(StreamAppendError::Conflict(id)) => Answer::Conflict(log_id_to_pb(id)),
-        Err(StreamAppendError::HigherVote(vote)) => Answer::HigherVote(vote_to_pb(vote)),
+        // Without the hint, the leader finds the common entry by a binary search.
+        Err(AppendError::Conflict { log_id, hint: _ }) => Answer::Conflict(log_id_to_pb(log_id)),
+        Err(AppendError::HigherVote(vote)) => Answer::HigherVote(vote_to_pb(vote)),
     };
     pb::AppendResponse { result: Some(answer) }
 }
 
 pub(super) fn appended_from_pb(
     response: pb::AppendResponse,
-) -> Result<StreamAppendResult<TypeConfig>, Status> {
+) -> Result<AppendResult<TypeConfig>, Status> {
     use pb::append_response::Result as Answer;
     match response.result {
         Some(Answer::Matched(matched)) => Ok(Ok(matched.log_id.map(log_id_from_pb))),
-        Some(Answer::Conflict(id)) => Ok(Err(StreamAppendError::Conflict(log_id_from_pb(id)))),
-        Some(Answer::HigherVote(vote)) => {
-            Ok(Err(StreamAppendError::HigherVote(vote_from_pb(vote))))
+        Some(Answer::Conflict(id)) => {
+            Ok(Err(AppendError::Conflict { log_id: log_id_from_pb(id), hint: None }))
         }
+        Some(Answer::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(vote_from_pb(vote)))),
         None => Err(invalid("result", "is absent")),
     }
 }

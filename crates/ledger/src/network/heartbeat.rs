@@ -1,19 +1,20 @@
 //! Heartbeats whose responses take longer than the heartbeat interval.
 //!
-//! openraft cancels a heartbeat after one interval. Here the request continues, and its response
+//! openraft sends no heartbeat while one is in flight, so a distant member would get too few. The
+//! caller therefore waits for one interval only. The request continues, and its response
 //! acknowledges the next heartbeat. That makes the leader's lease slightly too long, which is safe
 //! because no read relies on it: see `read::confirm_vote`.
 
 use std::time::Duration;
 
-use openraft::raft::{StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendError, AppendResult};
 use tokio::task::JoinSet;
 use tonic::Status;
 
 use super::within;
 use crate::raft::TypeConfig;
 
-type Response = Result<StreamAppendResult<TypeConfig>, Status>;
+type Response = Result<AppendResult<TypeConfig>, Status>;
 
 /// The heartbeats in flight to one member.
 #[derive(Debug)]
@@ -43,7 +44,7 @@ impl Heartbeats {
                 None => return late.ok_or_else(|| Status::cancelled("the member is stopping")),
                 Some(Ok((id, response))) if id == own => return response,
                 // A conflict refers to the log position of its own request.
-                Some(Ok((_, Ok(Err(StreamAppendError::Conflict(_))) | Err(_))) | Err(_)) => {}
+                Some(Ok((_, Ok(Err(AppendError::Conflict { .. })) | Err(_))) | Err(_)) => {}
                 Some(Ok((_, Ok(response)))) => late = Some(response),
             }
         }

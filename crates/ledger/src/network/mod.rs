@@ -8,6 +8,7 @@ mod piggyback;
 mod replicate;
 mod send_snapshot;
 mod service;
+mod vote;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,6 +19,7 @@ use bessemer_runtime::tls::{InvalidUrl, Transport};
 use openraft::RaftNetworkFactory;
 use pb::raft_service_client::RaftServiceClient;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::Status;
 use tonic::service::interceptor::InterceptedService;
@@ -136,6 +138,7 @@ pub(crate) struct Network {
     timeout: Duration,
     store: Arc<Store>,
     pub(crate) awaited: Awaited,
+    stopping: CancellationToken,
     /// Dropped after the last use of the store.
     in_use: TaskTrackerToken,
 }
@@ -145,9 +148,10 @@ impl Network {
         clients: Clients,
         timeout: Duration,
         store: Arc<Store>,
+        stopping: CancellationToken,
         in_use: TaskTrackerToken,
     ) -> Self {
-        Self { clients, timeout, store, awaited: Awaited::default(), in_use }
+        Self { clients, timeout, store, awaited: Awaited::default(), stopping, in_use }
     }
 }
 

@@ -11,18 +11,20 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, alias::SnapshotOf};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::{Code, Request, Status};
 
 use super::convert::{append_to_pb, appended_from_pb, from_message, to_message};
 use super::heartbeat::Heartbeats;
 use super::piggyback::{Awaited, LINGER, piggybacked};
+use super::vote::VoteMessage;
 use super::{BadAddress, Client, Network, send_snapshot, within};
 use crate::MemberId;
 use crate::raft::{TypeConfig, Vote};
@@ -42,10 +44,11 @@ pub(crate) struct Connection {
     timeout: Duration,
     store: Arc<Store>,
     awaited: Awaited,
+    stopping: CancellationToken,
     _in_use: TaskTrackerToken,
 }
 
-type Appended<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+type Appended<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 impl Connection {
     pub(super) fn new(network: &Network, target: MemberId, address: &str) -> Self {
@@ -57,6 +60,7 @@ impl Connection {
             timeout: network.timeout,
             store: Arc::clone(&network.store),
             awaited: network.awaited.clone(),
+            stopping: network.stopping.clone(),
             _in_use: network.in_use.clone(),
         }
     }
@@ -126,6 +130,7 @@ impl NetVote<TypeConfig> for Connection {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let request = VoteMessage::from(request);
         self.ask(&request, |mut client, message| async move { client.vote(message).await }).await
     }
 
@@ -158,7 +163,7 @@ impl NetStreamAppend<TypeConfig> for Connection {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> BoxFuture<'s, Result<Appended<'s>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -181,7 +186,8 @@ impl NetStreamAppend<TypeConfig> for Connection {
                     let last = responses.collect::<Vec<_>>().await.pop();
                     appended_from_pb(last.ok_or_else(|| Status::unavailable("no response"))??)
                 });
-                let response = response.await.map_err(|status| failed(target, &status));
+                let response = within(option.hard_ttl(), response).await;
+                let response = response.map_err(|status| failed(target, &status));
                 return Ok(futures::stream::iter([response]).boxed());
             }
             let opened = within(self.timeout, client.stream_append(requests)).await;
@@ -192,7 +198,8 @@ impl NetStreamAppend<TypeConfig> for Connection {
             let answers = answers.into_inner().map(move |answer| {
                 answer.and_then(appended_from_pb).map_err(|status| failed(target, &status))
             });
-            Ok(answers.boxed())
+            // openraft reads to the end, so a follower that hangs would block a shutdown.
+            Ok(answers.take_until(self.stopping.cancelled()).boxed())
         }
         .boxed()
     }

@@ -17,6 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::convert::{append_from_pb, appended_to_pb, from_message, to_message};
 use super::send_snapshot::Header;
+use super::vote::VoteMessage;
 use super::{Awaited, blocking, envelope};
 use crate::MemberId;
 use crate::entry::Encoded;
@@ -167,8 +168,9 @@ impl pb::raft_service_server::RaftService for PeerService {
         request: Request<pb::RaftMessage>,
     ) -> Result<Response<pb::RaftMessage>, Status> {
         self.check_admitted(&request)?;
-        let question = from_message(request.get_ref())?;
-        let answer = self.route.raft.vote(question).await.map_err(stopped)?;
+        let message: VoteMessage = from_message(request.get_ref())?;
+        let own = self.route.raft.server_metrics().borrow_watched().vote;
+        let answer = self.route.raft.vote(message.into_request(own)).await.map_err(stopped)?;
         to_message(&answer).map(Response::new)
     }
 
