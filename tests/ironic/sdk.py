@@ -33,7 +33,8 @@ def run_from_virtual_media(baremetal, bmc, iso):
 def main():
     what = json.loads(os.environ["DEPLOYMENT"])
     cloud = openstack.connect(
-        auth_type="none", endpoint=sys.argv[1], baremetal_endpoint_override=sys.argv[1],
+        auth_type=os.environ.get("OS_AUTH_TYPE", "none"), endpoint=sys.argv[1],
+        baremetal_endpoint_override=sys.argv[1],
         baremetal_api_version="1.115")
     baremetal = cloud.baremetal
 

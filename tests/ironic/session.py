@@ -305,6 +305,8 @@ class Server:
         os.environ.update(OS_AUTH_TYPE="none", OS_ENDPOINT=self.url)
         if "OS_USERNAME" in os.environ:
             os.environ["OS_AUTH_TYPE"] = "http_basic"
+        elif "OS_TOKEN" in os.environ:
+            os.environ["OS_AUTH_TYPE"] = "admin_token"
         out, err = io.StringIO(), io.StringIO()
         with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
             try:

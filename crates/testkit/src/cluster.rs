@@ -1,5 +1,6 @@
 //! A whole cluster of processes on loopback.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -15,6 +16,7 @@ use bessemer_runtime::tls::Transport;
 use tempfile::TempDir;
 use uuid::Uuid;
 
+use crate::credentials::COMMAND_USER;
 use crate::launch::{
     DASHBOARD_LISTEN, ImageCache, ListenAddress, METRICS_LISTEN, REST_LISTEN, Security,
     host_and_port, members_toml, start_caches, start_conductor, start_member, start_members,
@@ -62,6 +64,22 @@ pub struct Options {
     pub sealed: bool,
 }
 
+impl Options {
+    /// The starting point of every test: sealed, and with TLS and logins, as an installed site is.
+    /// It has one member, one conductor, one image cache and no NATS.
+    #[must_use]
+    pub fn site() -> Self {
+        Self { members: 1, conductors: 1, nats: false, tls: true, sealed: true, ..Self::default() }
+    }
+
+    /// [`Self::site`] with three members, two conductors and NATS.
+    #[must_use]
+    pub fn replicated_site() -> Self {
+        Self { members: 3, conductors: 2, nats: true, ..Self::site() }
+    }
+}
+
+/// A replicated cluster without TLS or sealing, on which released programs and the benchmarks rely.
 impl Default for Options {
     fn default() -> Self {
         Self {
@@ -101,7 +119,7 @@ pub struct Cluster {
     pub pki: Option<Pki>,
     network: Network,
     security: Security,
-    transport: Transport,
+    pub(crate) transport: Transport,
     api_urls: Vec<String>,
     cache_urls: Vec<String>,
     // Last, so that it is dropped after the processes.
@@ -203,16 +221,11 @@ impl Cluster {
     /// The `bessemer` command against some members, to be run; with TLS, as an admin `command`.
     ///
     /// # Errors
-    /// When no certificate can be issued.
+    /// Never.
     pub fn command(&self, ids: &[u64], arguments: &[&str]) -> anyhow::Result<Command> {
         let urls: Vec<_> = ids.iter().map(|id| self.api_urls[place(*id)].as_str()).collect();
         let mut command = Command::new(binary("bessemer"));
-        if let Some(pki) = &self.pki {
-            let config = pki.issue("admin", "command", &["--force"])?;
-            let files = [config.ca_file, config.certificate_file, config.key_file];
-            let names = ["BESSEMER_CA_FILE", "BESSEMER_CERTIFICATE_FILE", "BESSEMER_KEY_FILE"];
-            command.envs(names.into_iter().zip(files.into_iter().flatten()));
-        }
+        command.envs(self.command_environment());
         command.args(["--api", &urls.join(",")]).args(arguments);
         Ok(command)
     }
@@ -458,21 +471,25 @@ impl Cluster {
 
 /// With TLS, creates a CA, an empty token file, optional sealing keys, and an admin's transport.
 fn secure(home: &Path, options: &Options) -> anyhow::Result<(Security, Transport)> {
+    let own = options.network.own_address().to_string();
+    let more_hosts = [own].into_iter().chain(options.agents_reach.clone()).collect();
     if !options.tls {
-        let open = Security { pki: None, token_file: None, secret_keys_file: None };
+        let open = Security { more_hosts, pki: None, token_file: None, secret_keys_file: None };
         return Ok((open, Transport::plain()));
     }
     let secret_keys_file = options.sealed.then(|| home.join("secret-keys"));
     if let Some(path) = &secret_keys_file {
         let output = Command::new(binary("bessemer")).args(["secrets", "key"]).output()?;
         std::fs::write(path, output.stdout)?;
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
     }
     let pki = Pki::init(&home.join("pki"))?;
     let token_file = home.join("tokens");
     std::fs::write(&token_file, "# NAME ROLE sha256:HEX\n")?;
+    pki.issue("admin", COMMAND_USER, &[])?;
     let transport = pki.transport("admin", "test")?;
     let (pki, token_file) = (Some(pki), Some(token_file));
-    Ok((Security { pki, token_file, secret_keys_file }, transport))
+    Ok((Security { more_hosts, pki, token_file, secret_keys_file }, transport))
 }
 
 impl Drop for Cluster {

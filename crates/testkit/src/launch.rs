@@ -50,6 +50,8 @@ pub(crate) fn start_members(
 /// A cluster's TLS, token and sealing settings.
 #[derive(Debug, Clone)]
 pub(crate) struct Security {
+    /// The names in a service's certificate beside its own address, such as that of a proxy.
+    pub(crate) more_hosts: Vec<String>,
     pub(crate) pki: Option<Pki>,
     pub(crate) token_file: Option<PathBuf>,
     pub(crate) secret_keys_file: Option<PathBuf>,
@@ -72,9 +74,11 @@ impl Security {
 
     /// The `[tls]` table of a service, which comes last in its configuration. Without TLS it sets
     /// `insecure`: a test network is isolated, but is not loopback.
-    fn table(&self, role: &str, name: &str) -> anyhow::Result<String> {
+    fn table(&self, role: &str, name: &str, place: &ListenAddress) -> anyhow::Result<String> {
+        let own = place.host.address().to_string();
+        let hosts = self.more_hosts.iter().filter(|it| **it != own).chain([&own]);
         match &self.pki {
-            Some(pki) => pki.table(role, name),
+            Some(pki) => pki.table_for(role, name, hosts.map(String::as_str)),
             None => Ok("[tls]\ninsecure = true\n".to_owned()),
         }
     }
@@ -120,7 +124,7 @@ pub(crate) fn start_member(
          {REST_LISTEN}\"{rest}\"\n\
          {auth}{keys}{known}{tls}",
         keys = security.keys(),
-        tls = security.table("member", &id.to_string())?,
+        tls = security.table("member", &id.to_string(), &place)?,
         listen = place.address(),
         rest = SocketAddr::from((place.host.address(), free_port())),
         data = home.join(format!("api-{id}")).display(),
@@ -166,7 +170,7 @@ pub(crate) async fn start_caches(
              peers = {peers:?}\n\
              {more}{tls}",
             scheme = security.scheme(),
-            tls = security.table("image-cache", &number.to_string())?,
+            tls = security.table("image-cache", &number.to_string(), &place)?,
             data = home.join(&name).display(),
             grpc = place.address(),
             host = agents_reach(options, served),
@@ -227,7 +231,7 @@ pub(crate) fn start_conductor(
             ));
         }
     }
-    config.push_str(&security.table("conductor", &format!("c{number}"))?);
+    config.push_str(&security.table("conductor", &format!("c{number}"), &place)?);
     let name = format!("conductor-{number}");
     let arguments = configured(&place.host, home, &name, &config)?;
     let program = binary("bessemer-conductor");

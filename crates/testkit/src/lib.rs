@@ -4,6 +4,7 @@
 //! last observed state.
 
 mod cluster;
+mod credentials;
 mod history;
 mod image;
 mod ipmi;

@@ -42,7 +42,7 @@ impl NatsServer {
             .collect::<Vec<_>>();
         if let Some(pki) = pki {
             // A server certificate needs a service role. NATS ignores which one.
-            let config = pki.issue("image-cache", "nats", &["--host", "127.0.0.1"])?;
+            let config = pki.issue("image-cache", "nats", &["--host", &address.to_string()])?;
             let files = [config.certificate_file, config.key_file, config.ca_file];
             let options = ["--tlscert", "--tlskey", "--tlscacert"];
             for (option, file) in options.iter().zip(files.into_iter().flatten()) {

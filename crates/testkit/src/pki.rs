@@ -37,12 +37,17 @@ impl Pki {
     /// When the command fails.
     pub fn issue(&self, role: &str, name: &str, more: &[&str]) -> anyhow::Result<Config> {
         self.run(&[&["issue", role, name], more].concat())?;
-        Ok(Config {
+        Ok(self.files(role, name))
+    }
+
+    /// The files of an issued certificate.
+    pub(crate) fn files(&self, role: &str, name: &str) -> Config {
+        Config {
             certificate_file: Some(self.directory.join(format!("{role}-{name}.pem"))),
             key_file: Some(self.directory.join(format!("{role}-{name}-key.pem"))),
             ca_file: Some(self.ca_file()),
             insecure: false,
-        })
+        }
     }
 
     /// Issues a certificate and returns a client transport that uses it.
@@ -58,7 +63,18 @@ impl Pki {
     /// # Errors
     /// When the command fails.
     pub fn table(&self, role: &str, name: &str) -> anyhow::Result<String> {
-        let config = self.issue(role, name, &["--host", "127.0.0.1", "--force"])?;
+        self.table_for(role, name, ["127.0.0.1"])
+    }
+
+    /// The `[tls]` table of a service that is reached by these names.
+    pub(crate) fn table_for<'a>(
+        &self,
+        role: &str,
+        name: &str,
+        hosts: impl IntoIterator<Item = &'a str>,
+    ) -> anyhow::Result<String> {
+        let hosts = hosts.into_iter().flat_map(|host| ["--host", host]);
+        let config = self.issue(role, name, &hosts.chain(["--force"]).collect::<Vec<_>>())?;
         let path = |path: &Option<PathBuf>| path.clone().unwrap_or_default();
         Ok(format!(
             "[tls]\ncertificate_file = {:?}\nkey_file = {:?}\nca_file = {:?}\n",

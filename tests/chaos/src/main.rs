@@ -65,7 +65,8 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<()> {
         Kind::Network => Network::HostsWithClocks,
         _ => Network::Loopback,
     };
-    let options = Options { conductors: CONDUCTORS, caches: 2, network, ..Options::default() };
+    let options =
+        Options { conductors: CONDUCTORS, caches: 2, network, ..Options::replicated_site() };
     let mut cluster = Cluster::start(&options).await?;
     let log = std::fs::read_to_string(cluster.home().join("api-1.log"))?;
     log.lines().filter(|it| it.contains("requests run on")).for_each(|line| println!("{line}"));
@@ -90,6 +91,7 @@ async fn run(arguments: &Arguments, seed: u64, cluster: &mut Cluster) -> anyhow:
 
     let mut registers = Registers::create(cluster).await?;
     let api_urls = cluster.api_urls().to_vec();
+    let transport = cluster.transport().clone();
     let mut faults = Faults::new(arguments.faults, seed);
     let began = Instant::now();
     fleet.deploy_all().await?;
@@ -98,7 +100,7 @@ async fn run(arguments: &Arguments, seed: u64, cluster: &mut Cluster) -> anyhow:
     let faults_ended = CancellationToken::new();
     let settle = Duration::from_secs(arguments.settle_seconds);
     let deploying = fleet.keep_deploying(&faults_ended, settle);
-    let registering = registers.use_until(&api_urls, &faults_ended, seed);
+    let registering = registers.use_until(&transport, &api_urls, &faults_ended, seed);
     let breaking = async {
         faults.inject_until(cluster, until, Duration::from_secs(arguments.every_seconds)).await?;
         sleep_until(until).await;

@@ -15,6 +15,7 @@ use bessemer_client::{Client, Error};
 use bessemer_proto::v1::{
     CreateNodeRequest, Event, GetNodeRequest, Node, NodeSpec, UpdateNodeRequest,
 };
+use bessemer_runtime::tls::Transport;
 use bessemer_testkit::Cluster;
 use futures::future::try_join_all;
 use prost_types::FieldMask;
@@ -82,6 +83,7 @@ impl Registers {
     /// Has clients of every member read and write until `stop`.
     pub(crate) async fn use_until(
         &mut self,
+        transport: &Transport,
         api_urls: &[String],
         stop: &CancellationToken,
         seed: u64,
@@ -89,10 +91,10 @@ impl Registers {
         let ids: Vec<_> = self.nodes.iter().map(id_of).collect();
         let mut clients = Vec::new();
         for url in api_urls.iter().flat_map(|url| [url; CLIENTS_PER_MEMBER]) {
-            clients.push((Client::new(&[url])?.with_deadline(REQUEST_TIMEOUT), false));
+            clients.push((Client::over(transport, &[url])?.with_deadline(REQUEST_TIMEOUT), false));
         }
         for _ in 0..APPLICATIONS {
-            clients.push((Client::new(api_urls)?, true));
+            clients.push((Client::over(transport, api_urls)?, true));
         }
         let mut living = Vec::new();
         for ((client, by_application), seed) in clients.into_iter().zip(seed..) {

@@ -4,6 +4,7 @@ use std::os::unix::process::parent_id;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use bessemer_testkit::{Cluster, digest_of_file};
 use tokio::process::Command;
 
 use crate::Arguments;
@@ -17,20 +18,31 @@ pub(crate) fn repository() -> PathBuf {
 pub(crate) async fn build_ramdisk(
     directory: &Path,
     arguments: &Arguments,
-    api_urls: &[String],
+    cluster: &Cluster,
 ) -> anyhow::Result<PathBuf> {
     let mut command = script("deploy/ramdisk/build");
     command.args(["--kernel-package", &arguments.kernel_package, "--compression", "3"]);
-    command.args(["--no-nic-firmware", "--append", "bessemer.lldp_wait=0"]);
+    let append = format!("bessemer.lldp_wait=0 bessemer.ca_sha256={}", ca_sha256(cluster).await?);
+    command.args(["--no-nic-firmware", "--append", &append]);
     command.arg("--agent").arg(&arguments.agent).arg("--cache").arg(cache());
     command.arg("--output").arg(directory);
     command.arg("--step-plugin").arg(repository().join("tests/e2e-vm/os/boot-entry"));
     command.args(arguments.wanted().any(|it| *it == Scenario::Bootc).then_some("--bootc"));
-    for url in api_urls {
+    for url in cluster.api_urls() {
         command.args(["--api-url", url]);
     }
     run(command).await?;
     Ok(directory.join("bessemer-ramdisk.iso"))
+}
+
+/// The fingerprint by which an agent knows the cluster's authority.
+async fn ca_sha256(cluster: &Cluster) -> anyhow::Result<String> {
+    let pem = cluster.pki.as_ref().context("the cluster has no TLS")?.ca_file();
+    let der = pem.with_extension("der");
+    let mut openssl = Command::new("openssl");
+    openssl.args(["x509", "-outform", "der", "-in"]).arg(pem).arg("-out").arg(&der);
+    run(openssl).await?;
+    digest_of_file(&der)
 }
 
 /// Builds the operating system's qcow2 in `directory`.

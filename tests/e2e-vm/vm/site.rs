@@ -43,7 +43,7 @@ impl Site {
             nats: false,
             cache_config,
             network: Network::Hosts,
-            ..Options::default()
+            ..Options::replicated_site()
         };
         let cluster = Cluster::start(&options).await?;
         let home = cluster.home().to_owned();
@@ -51,7 +51,7 @@ impl Site {
         let address = cluster.caches[0].proxy.address().ip();
         let (files, lab) = (home.join("ramdisk"), home.join("lab"));
         let (iso, image, mut lab) = tokio::try_join!(
-            build_ramdisk(&files, arguments, cluster.api_urls()),
+            build_ramdisk(&files, arguments, &cluster),
             build_image(&home),
             Lab::start(&lab, &arguments.sushy_emulator, address),
         )?;

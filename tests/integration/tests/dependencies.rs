@@ -378,6 +378,18 @@ fn one_function_builds_all_http_clients() {
 }
 
 #[test]
+fn test_clusters_start_from_the_options_of_a_site() {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let plain = Regex::new(r"\bOptions::default\(").unwrap();
+    for folder in ["integration/tests/cluster", "chaos", "e2e-vm"] {
+        for file in source_files(&tests.join(folder)) {
+            let is_plain = plain.is_match(&std::fs::read_to_string(&file).unwrap());
+            assert!(!is_plain, "{}: use Options::site()", file.display());
+        }
+    }
+}
+
+#[test]
 fn there_is_one_tls_provider() {
     let metadata = metadata(&[]);
     let names: BTreeSet<_> = metadata["packages"]

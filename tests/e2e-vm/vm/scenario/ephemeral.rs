@@ -31,7 +31,7 @@ async fn boot_twice(site: &Site, machine: &mut Domain) -> anyhow::Result<()> {
     std::fs::write(home.join(".ssh/id_ed25519.pub"), format!("{OWNERS_KEY}\n"))?;
     let mut script =
         Command::new(python(env!("CARGO_TARGET_TMPDIR").as_ref(), "python-ironicclient==6.3.0"));
-    script.env("HOME", home).env("OS_AUTH_TYPE", "none").env("OS_ENDPOINT", cluster.rest_url(1)?);
+    script.env("HOME", home).envs(cluster.openstack_environment()?);
     script.arg(repository().join("tests/e2e-vm/ephemeral.py"));
     let output = script
         .args([&name, &site.served("live.vmlinuz"), &site.served("live.initramfs"), "10.0.2.15"])

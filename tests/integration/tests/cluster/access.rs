@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const REFUSAL_LIMIT: Duration = Duration::from_secs(3);
 
 pub(crate) fn alone() -> Options {
-    Options { members: 1, conductors: 0, nats: false, tls: true, ..Options::default() }
+    Options { conductors: 0, ..Options::site() }
 }
 
 /// A caller of each role, a project-scoped one, and an anonymous one.

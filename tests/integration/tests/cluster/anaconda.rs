@@ -86,16 +86,10 @@ impl Site {
         let port = free_port();
         // This is appended to a configuration that ends with the `[agent]` table.
         let conductor_config = format!(
-            "boot_seconds = {boot_seconds}\n[http]\nlisten = \"127.0.0.1:{port}\"\n[anaconda]\nksvalidator = \"{}\"\n",
+            "boot_seconds = {boot_seconds}\n[http]\ninsecure = true\nlisten = \"127.0.0.1:{port}\"\n[anaconda]\nksvalidator = \"{}\"\n",
             python.with_file_name("ksvalidator").display()
         );
-        let options = Options {
-            members: 1,
-            conductors: 1,
-            nats: false,
-            conductor_config,
-            ..Options::default()
-        };
+        let options = Options { conductor_config, ..Options::site() };
         let cluster = Cluster::start(&options).await.unwrap();
         let machine = cluster.home().join("machines").join(NAME);
         let bmc = assemble(&machine, &format!("http://127.0.0.1:{port}/v1"));

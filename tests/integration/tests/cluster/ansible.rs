@@ -40,7 +40,7 @@ const WRITE: &str = r#"
       ansible.builtin.shell: stat -c %a "{{ inventory_file }}" "{{ inventory_dir }}" "{{ inventory_dir }}/variables.json" >> "{{ ironic.node.extra.log }}"
       vars: {ansible_connection: local}
     - name: write the image
-      ansible.builtin.shell: curl -sSf "{{ ironic.image.url }}" | dd of="{{ ironic.node.extra.disk }}" bs=1M conv=notrunc,fsync
+      ansible.builtin.shell: curl -sSf {{ '' if ironic.image.validate_certs == 'yes' else '-k' }} "{{ ironic.image.url }}" | dd of="{{ ironic.node.extra.disk }}" bs=1M conv=notrunc,fsync
 "#;
 
 /// Logs its start, waits for a file, and fails if that is not empty.
@@ -104,7 +104,7 @@ async fn start(playbook: &str) -> Site {
         user = run(&mut Command::new("whoami"), "apt-get install coreutils").trim(),
         program = python.with_file_name("ansible-playbook").display(),
     );
-    let options = Options { members: 1, nats: false, conductor_config, ..Options::default() };
+    let options = Options { conductors: 2, conductor_config, ..Options::site() };
     let cluster = Cluster::start(&options).await.unwrap();
     let node = cluster.available_node(NAME, LARGE_DISK_BYTES).await.unwrap();
     let file = |name: &str| cluster.home().join(name).display().to_string();

@@ -21,7 +21,7 @@ for line in sys.argv[1:]:
 
 /// Runs commands in order. Returns their output, or the errors once one fails.
 pub(crate) async fn try_baremetal(cluster: &Cluster, lines: &[&str]) -> Result<String, String> {
-    let url = cluster.rest_url(1).unwrap();
+    let environment = cluster.openstack_environment().unwrap();
     let (home, lines): (_, Vec<_>) =
         (cluster.home().to_owned(), lines.iter().map(|it| (*it).to_owned()).collect());
     let run = move || {
@@ -29,11 +29,7 @@ pub(crate) async fn try_baremetal(cluster: &Cluster, lines: &[&str]) -> Result<S
             env!("CARGO_TARGET_TMPDIR").as_ref(),
             "python-ironicclient==6.3.0",
         ));
-        command
-            .env("XDG_CACHE_HOME", &home)
-            .env("HOME", &home)
-            .env("OS_AUTH_TYPE", "none")
-            .env("OS_ENDPOINT", url);
+        command.env("XDG_CACHE_HOME", &home).env("HOME", &home).envs(environment);
         command.args(["-c", SHELL]).args(lines).output().unwrap()
     };
     let output = tokio::task::spawn_blocking(run).await.unwrap();

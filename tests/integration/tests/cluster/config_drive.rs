@@ -84,10 +84,7 @@ pub(crate) fn drive_file(disk: &Path, path: &str) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deploy_keeps_every_file_of_a_volume_as_nova_builds_it() {
-    let cluster =
-        Cluster::start(&Options { members: 1, conductors: 1, nats: false, ..Options::default() })
-            .await
-            .unwrap();
+    let cluster = Cluster::start(&Options::site()).await.unwrap();
     let (home, files) = (cluster.home(), nova_files());
     for (path, content) in &files {
         let path = home.join("drive").join(path);

@@ -124,8 +124,7 @@ async fn enrol(cluster: &Cluster, bmc: &IpmiSimulator) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn console_allows_one_session_at_a_time() {
-    let options =
-        Options { members: 1, conductors: 1, nats: false, tls: true, ..Options::default() };
+    let options = Options::site();
     let cluster = Cluster::start(&options).await.unwrap();
     let home = tempfile::tempdir().unwrap();
     let bmc = IpmiSimulator::start(home.path(), CHASSIS, "hush-hush").unwrap();

@@ -14,16 +14,16 @@ use crate::images::{LARGE_DISK_BYTES, assert_holds_image, assert_no_table, deplo
 
 const NAME: &str = "doubter";
 
-async fn cluster() -> (Cluster, Node) {
-    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
-    let cluster = Cluster::start(&options).await.unwrap();
+async fn cluster(options: &Options) -> (Cluster, Node) {
+    let cluster = Cluster::start(options).await.unwrap();
     let node = cluster.available_node(NAME, LARGE_DISK_BYTES).await.unwrap();
     (cluster, node)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_byte_damaged_in_transit_is_refused_and_fetched_again() {
-    let (cluster, node) = cluster().await;
+    // TLS would reject the damaged record before the agent could check the chunk.
+    let (cluster, node) = cluster(&Options { tls: false, ..Options::site() }).await;
     // Past the manifest, in the middle of the frames.
     cluster.caches[0].proxy.damage_byte_after(20 << 20);
     cluster.deploy(NAME, deployment(&cluster)).await.unwrap();
@@ -76,7 +76,7 @@ async fn an_aborted_write_leaves_no_partition_table() {
 }
 
 async fn deployed_once() -> (Cluster, Node) {
-    let (cluster, node) = cluster().await;
+    let (cluster, node) = cluster(&Options::site()).await;
     cluster.deploy(NAME, deployment(&cluster)).await.unwrap();
     cluster.until_state(NAME, "active").await.unwrap();
     (cluster, node)

@@ -17,7 +17,7 @@ const MANIFEST_BYTES_MAX: u64 = (IMAGE_BYTES >> 20) * 64;
 /// Two get a config drive beside it on larger disks, for which their partition tables must change.
 #[tokio::test(flavor = "multi_thread")]
 async fn four_machines_at_once() {
-    let cluster = Cluster::start(&Options::default()).await.unwrap();
+    let cluster = Cluster::start(&Options::replicated_site()).await.unwrap();
     let names = ["exact-0", "exact-1", "drive-0", "drive-1"];
     let mut nodes = Vec::new();
     for name in names {

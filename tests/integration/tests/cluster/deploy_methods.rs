@@ -14,13 +14,7 @@ use crate::images::tool;
 const DISK_BYTES: u64 = 256 << 20;
 
 fn options(member_config: &str) -> Options {
-    Options {
-        members: 1,
-        conductors: 1,
-        nats: false,
-        member_config: member_config.to_owned(),
-        ..Options::default()
-    }
+    Options { member_config: member_config.to_owned(), ..Options::site() }
 }
 
 /// Bytes that do not compress, and differ by `seed`.
@@ -264,8 +258,10 @@ impl RamdiskSite {
         }
         fs::write(ramdisk.path().join("cmdline"), "quiet").unwrap();
         let listen = format!("127.0.0.1:{}", free_port());
-        let conductor_config =
-            format!("[http]\nlisten = \"{listen}\"\nramdisk_dir = {:?}\n", ramdisk.path());
+        let conductor_config = format!(
+            "[http]\ninsecure = true\nlisten = \"{listen}\"\nramdisk_dir = {:?}\n",
+            ramdisk.path()
+        );
         let cluster = Cluster::start(&Options { conductor_config, ..options("") }).await.unwrap();
         // The ramdisk is gzipped, which the cache must not undo, and no size is a multiple of a
         // sector.

@@ -22,7 +22,7 @@ fn kept(node: &Node) -> impl PartialEq + std::fmt::Debug + use<> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restores_cluster_from_backup() {
-    let options = Options { conductors: 1, nats: false, ..Options::default() };
+    let options = Options { members: 3, ..Options::site() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     cluster.available_node("idle", LARGE_DISK_BYTES).await.unwrap();
     let deployed = cluster.available_node("deployed", LARGE_DISK_BYTES).await.unwrap();
@@ -109,7 +109,7 @@ async fn restore_and_join(cluster: &mut Cluster, file: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_backup_is_refused_before_anything_is_written() {
-    let options = Options { members: 1, conductors: 0, nats: false, ..Options::default() };
+    let options = Options { conductors: 0, ..Options::site() };
     let cluster = Cluster::start(&options).await.unwrap();
     let (file, directory) = (cluster.home().join("backup"), cluster.home().join("restored"));
     let (file, to) = (file.to_str().unwrap(), directory.to_str().unwrap());

@@ -6,7 +6,7 @@ use crate::redfish_site::said;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn apply_does_not_claim_that_nothing_changed_after_it_enrolled_a_node() {
-    let options = Options { members: 1, nats: false, ..Options::default() };
+    let options = Options { conductors: 2, ..Options::site() };
     let cluster = Cluster::start(&options).await.unwrap();
     let file = cluster.home().join("node.yaml");
     let manifest = "kind: Node\nmetadata: {name: m}\nspec: {driver: fake}\n\
@@ -25,7 +25,7 @@ async fn apply_does_not_claim_that_nothing_changed_after_it_enrolled_a_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_timeout_suggests_abort_only_for_work_that_can_be_aborted() {
-    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let options = Options::site();
     let mut cluster = Cluster::start(&options).await.unwrap();
     cluster.conductors[0].kill();
     let run = |line: &str| cluster.bessemer(&[1], &line.split(' ').collect::<Vec<_>>()).unwrap();
@@ -44,7 +44,7 @@ async fn a_timeout_suggests_abort_only_for_work_that_can_be_aborted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deploy_with_provide_exits_with_the_result_of_the_cleaning() {
-    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let options = Options::site();
     let cluster = Cluster::start(&options).await.unwrap();
     let run = |line: &str, code: i32| {
         let output = cluster.bessemer(&[1], &line.split(' ').collect::<Vec<_>>()).unwrap();

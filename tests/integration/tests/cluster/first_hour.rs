@@ -154,16 +154,12 @@ async fn dnsmasq_accepts_the_network_boot_configurations() {
 }
 
 async fn cluster(nats: bool) -> Cluster {
-    let conductor_config = format!("[http]\nlisten = \"127.0.0.1:{}\"\n", free_port());
-    Cluster::start(&Options {
-        members: 1,
-        conductors: 1,
-        nats,
-        conductor_config,
-        ..Options::default()
-    })
-    .await
-    .unwrap()
+    let conductor_config =
+        format!("[http]\ninsecure = true\nlisten = \"127.0.0.1:{}\"\n", free_port());
+    // With TLS, the test's NATS requires a client certificate, which the example subscriber lacks.
+    Cluster::start(&Options { nats, tls: !nats, conductor_config, ..Options::site() })
+        .await
+        .unwrap()
 }
 
 fn command(cluster: &Cluster, directory: &Path, line: &str) -> Command {

@@ -20,7 +20,7 @@ const UUIDS_IN_WRITE: usize = 900;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_stops_on_full_disk_and_recovers() {
-    let options = Options { conductors: 1, nats: false, ..Options::default() };
+    let options = Options { members: 3, ..Options::site() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     cluster.enrol("steady", 1 << 20).await.unwrap();
     let place = (cluster.leader().await.unwrap() + 1) % cluster.members.len();

@@ -131,8 +131,7 @@ async fn start(directory: &std::path::Path) -> (Cluster, Arc<OpenStack>) {
         "[glance]\nauth_url = \"{url}\"\nusername = \"ironic\"\npassword_file = {secret:?}\nproject_name = \"service\"\n\
          [glance.swift]\nendpoint_url = \"{url}\"\ntemp_url_key_file = {secret:?}\n"
     );
-    let options =
-        Options { members: 1, conductors: 1, nats: false, cache_config, ..Options::default() };
+    let options = Options { cache_config, ..Options::site() };
     (Cluster::start(&options).await.unwrap(), server)
 }
 

@@ -20,7 +20,7 @@ const DISK_BYTES: u64 = 64 << 20;
 const LIMIT: Duration = Duration::from_secs(180);
 
 async fn start(machines: [&str; 2], conductor_config: String) -> Cluster {
-    let small = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let small = Options::site();
     let cluster = Cluster::start(&Options { conductor_config, ..small }).await.unwrap();
     for name in machines {
         cluster.available_node(name, DISK_BYTES).await.unwrap();

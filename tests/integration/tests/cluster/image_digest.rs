@@ -23,7 +23,7 @@ pub(crate) fn large_deployment(cluster: &Cluster) -> (DeploymentSpec, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn digest_is_recorded_after_the_image_step_and_binds_a_rebuild() {
-    let options = Options { members: 1, caches: 2, nats: false, ..Options::default() };
+    let options = Options { conductors: 2, caches: 2, ..Options::site() };
     let cluster = Cluster::start(&options).await.unwrap();
     let (deployment, digest) = large_deployment(&cluster);
     let node = cluster.available_node("m", LARGE_DISK_BYTES).await.unwrap();
@@ -53,7 +53,7 @@ async fn digest_is_recorded_after_the_image_step_and_binds_a_rebuild() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wait_returns_the_deferred_digest() {
-    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let options = Options::site();
     let cluster = Cluster::start(&options).await.unwrap();
     let (_, digest) = large_deployment(&cluster);
     cluster.available_node("m", LARGE_DISK_BYTES).await.unwrap();

@@ -67,14 +67,11 @@ impl Site {
         fs::write(ramdisk.path().join("cmdline"), format!("{CMDLINE}\n")).unwrap();
         let port = free_port();
         let options = Options {
-            members: 1,
-            conductors: 1,
-            nats: false,
             conductor_config: format!(
-                "[http]\nlisten = \"127.0.0.1:{port}\"\nramdisk_dir = \"{}\"\n",
+                "[http]\ninsecure = true\nlisten = \"127.0.0.1:{port}\"\nramdisk_dir = \"{}\"\n",
                 ramdisk.path().display()
             ),
-            ..Options::default()
+            ..Options::site()
         };
         let cluster = Cluster::start(&options).await.unwrap();
         let id = Uuid::new_v4().to_string();
@@ -135,8 +132,13 @@ fn assemble(cluster: &Cluster, machine: &Path, boot_url: &str) -> IpmiSimulator 
     fs::write(machine.join("boot"), "none").unwrap();
     fs::File::create(machine.join("disk.img")).unwrap().set_len(IMAGE_BYTES).unwrap();
     let urls: Vec<_> = cluster.api_urls().iter().map(|url| format!("--api-url {url}")).collect();
-    let agent =
-        format!("{} --mac {ADDRESS} {}", binary("bessemer-agent").display(), urls.join(" "));
+    let authority = cluster.pki.as_ref().unwrap().ca_file();
+    let agent = format!(
+        "{} --mac {ADDRESS} --ca-file {} {}",
+        binary("bessemer-agent").display(),
+        authority.display(),
+        urls.join(" ")
+    );
     let chassis = CHASSIS
         .replace("HYPHENS", &ADDRESS.replace(':', "-"))
         .replace("BOOT", boot_url)
@@ -227,7 +229,7 @@ async fn a_machine_runs_from_a_kernel_that_it_boots_over_the_network() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn observation_works_with_a_read_only_account() {
-    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let options = Options::site();
     let cluster = Cluster::start(&options).await.unwrap();
     let machine = cluster.home().join("machine");
     let bmc = assemble(&cluster, &machine, "");
@@ -279,8 +281,8 @@ async fn cleaning_of_a_machine_without_a_bmc_ends_while_its_agent_runs() {
     let home = tempfile::tempdir().unwrap();
     fs::write(home.path().join("disk"), [1; 4096]).unwrap();
     let mut agent = tokio::process::Command::new(binary("bessemer-agent"));
-    agent.args(["--mac", OTHER_ADDRESS, "--disk", "disk", "--state-dir", "memory", "--api-url"]);
-    agent.arg(&cluster.api_urls()[0]).current_dir(&home).kill_on_drop(true);
+    agent.args(["--mac", OTHER_ADDRESS, "--disk", "disk", "--state-dir", "memory"]);
+    agent.envs(cluster.agent_environment()).current_dir(&home).kill_on_drop(true);
     let _running = agent.spawn().unwrap();
     cluster.until_state("manual", "available").await.unwrap();
     assert_eq!(fs::read(home.path().join("disk")).unwrap(), [0; 4096]);

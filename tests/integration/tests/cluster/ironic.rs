@@ -16,16 +16,15 @@ const CLIENT: &str = "python-ironicclient==6.3.0";
 /// Runs a script, by its path from the repository root. It gets the API's URL as an argument or
 /// from the environment.
 async fn script(cluster: &Cluster, path: &'static str, arguments: Vec<String>, deployment: &Value) {
-    let (url, deployment) = (cluster.rest_url(1).unwrap(), deployment.to_string());
+    let environment = cluster.openstack_environment().unwrap();
+    let deployment = deployment.to_string();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path);
     let run = move || {
         let mut command = Command::new(python(env!("CARGO_TARGET_TMPDIR").as_ref(), CLIENT));
         // The client caches the negotiated microversion in the home directory.
         let cache = tempfile::tempdir().unwrap();
         command.env("XDG_CACHE_HOME", cache.path()).env("HOME", cache.path());
-        if path.starts_with("docs") {
-            command.env("OS_AUTH_TYPE", "none").env("OS_ENDPOINT", url);
-        }
+        command.envs(environment);
         command.arg(script).args(arguments).env("DEPLOYMENT", deployment).output().unwrap()
     };
     let output = tokio::task::spawn_blocking(run).await.unwrap();
@@ -51,7 +50,7 @@ fn deployment(cluster: &Cluster, name: &str, machine: Uuid, number: u8) -> Value
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ironic_clients_work_unchanged() {
-    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let options = Options::site();
     let cluster = Cluster::start(&options).await.unwrap();
     let by_command = deployment(&cluster, "by-command", Uuid::new_v4(), 1);
     let url = vec![cluster.rest_url(1).unwrap()];

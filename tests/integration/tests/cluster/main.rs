@@ -24,6 +24,7 @@ mod first_hour;
 mod full_disk;
 mod glance;
 mod health_checks;
+mod http;
 mod identity_provider;
 mod image_digest;
 mod images;

@@ -7,7 +7,7 @@ use std::process::Output;
 
 use bessemer_proto::v1::{GetStatusRequest, NodeStatus};
 use bessemer_testkit::redfish::SYSTEM;
-use bessemer_testkit::{Cluster, binary, digest_of_file};
+use bessemer_testkit::{Cluster, digest_of_file};
 
 use crate::images::placed;
 use crate::redfish_site::{Site, said};
@@ -79,9 +79,9 @@ spec:
 ";
 
 async fn apply(cluster: &Cluster, file: &Path, arguments: &[&str]) -> Output {
-    let mut command = tokio::process::Command::new(binary("bessemer"));
-    command.args(["apply", "-f"]).arg(file).args(arguments);
-    command.env("BESSEMER_API", cluster.api_urls().join(",")).kill_on_drop(true);
+    let mut command =
+        tokio::process::Command::from(cluster.command(&[1], &["apply", "-f"]).unwrap());
+    command.arg(file).args(arguments).kill_on_drop(true);
     command.output().await.unwrap()
 }
 
@@ -112,7 +112,10 @@ async fn site_with_ramdisk(dir: &Path) -> Site {
         fs::write(dir.join(name), "ramdisk").unwrap();
     }
     let listen = format!("127.0.0.1:{}", bessemer_testkit::free_port());
-    let config = format!("[http]\nlisten = {listen:?}\nramdisk_dir = '{}'\n", dir.display());
+    let config = format!(
+        "[http]\ninsecure = true\nlisten = {listen:?}\nramdisk_dir = '{}'\n",
+        dir.display()
+    );
     Site::with_config(3, config).await
 }
 

@@ -60,7 +60,7 @@ pub(crate) fn said(output: &Output) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_is_replaced_and_the_leader_killed_under_load() {
-    let options = Options { conductors: 1, nats: false, ..Options::default() };
+    let options = Options { members: 3, ..Options::site() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     let node = cluster.available_node("busy", LARGE_DISK_BYTES).await.unwrap();
     let load = Load::start(cluster.client_of(&[1, 2, 3]).unwrap());
@@ -98,7 +98,7 @@ async fn a_member_is_replaced_and_the_leader_killed_under_load() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_membership_change_exits_with_code_2() {
-    let options = Options { conductors: 0, nats: false, ..Options::default() };
+    let options = Options { conductors: 0, nats: false, ..Options::replicated_site() };
     let cluster = Cluster::start(&options).await.unwrap();
     let address = cluster.member_address(2);
     let cases: [(&[&str], &str); 5] = [
@@ -125,7 +125,7 @@ async fn invalid_membership_change_exits_with_code_2() {
 /// A member without a leader waits for one, which takes the command's whole deadline.
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_get_past_a_member_that_hangs_or_has_not_joined() {
-    let options = Options { conductors: 1, nats: false, ..Options::default() };
+    let options = Options { members: 3, ..Options::site() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     let new = cluster.start_new_member().unwrap();
     let leader = cluster.leader().await.unwrap();
@@ -145,7 +145,7 @@ async fn commands_get_past_a_member_that_hangs_or_has_not_joined() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn doctor_does_not_advise_recovery_on_a_member_that_has_not_joined() {
-    let options = Options { members: 1, conductors: 0, nats: false, ..Options::default() };
+    let options = Options { conductors: 0, ..Options::site() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     let new = cluster.start_new_member().unwrap();
     cluster.client_of(&[new]).unwrap().get_status(GetStatusRequest {}).await.unwrap();

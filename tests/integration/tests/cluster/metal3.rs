@@ -15,7 +15,7 @@ struct Site {
 
 impl Site {
     async fn start() -> Self {
-        let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+        let options = Options::site();
         Self {
             cluster: Cluster::start(&options).await.unwrap(),
             simulator: RedfishSimulator::start(1).unwrap(),
@@ -23,12 +23,7 @@ impl Site {
     }
 
     async fn call(&self, method: Method, path: &str, body: Value, status: u16) -> Value {
-        let request = reqwest::Client::new()
-            .request(method, format!("{}/v1/{path}", self.cluster.rest_url(1).unwrap()));
-        let request = request
-            .header("x-openstack-ironic-api-version", "1.110")
-            .header("content-type", "application/json");
-        let response = request.body(body.to_string()).send().await.unwrap();
+        let response = crate::http::rest(&self.cluster, method, path, &body).await;
         let (actual, text) = (response.status(), response.text().await.unwrap());
         assert_eq!(actual, status, "{path}: {text}");
         serde_json::from_str(&text).unwrap_or_default()

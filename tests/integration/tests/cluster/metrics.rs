@@ -51,8 +51,8 @@ fn served(metrics: &str) -> BTreeSet<String> {
         .collect()
 }
 
-async fn get(url: &str) -> Result<(u16, String), String> {
-    let answer = reqwest::get(url).await.map_err(|error| error.to_string())?;
+async fn get(http: &reqwest::Client, url: &str) -> Result<(u16, String), String> {
+    let answer = http.get(url).send().await.map_err(|error| error.to_string())?;
     let status = answer.status().as_u16();
     Ok((status, answer.text().await.map_err(|error| error.to_string())?))
 }
@@ -70,7 +70,7 @@ fn alerts_and_grafana_dashboard_use_documented_metrics() {
 
 #[tokio::test]
 async fn served_metrics_match_documentation() -> anyhow::Result<()> {
-    let options = Options { conductors: 1, ..Options::default() };
+    let options = Options { conductors: 1, ..Options::replicated_site() };
     let mut cluster = Cluster::start(&options).await?;
     let content = with_partition_table(vec![7; 1 << 20]);
     let image = cluster.home().join("disk.raw");
@@ -79,24 +79,23 @@ async fn served_metrics_match_documentation() -> anyhow::Result<()> {
     cluster.deploy("m1", deployment_of(&image, &hex::encode(Sha256::digest(&content)))).await?;
     cluster.until_state("m1", "active").await?;
 
+    let http = crate::http::client(&cluster);
     let mut all = BTreeSet::new();
     for process in ["api-1", "api-2", "api-3", "conductor-0", "image-cache-0"] {
         let url = cluster.metrics_url(process)?;
-        assert_eq!(get(&format!("{url}/healthz")).await.unwrap(), (200, "ok\n".to_owned()));
-        assert_eq!(get(&format!("{url}/readyz")).await.unwrap(), (200, "ready\n".to_owned()));
-        let (_, metrics) = get(&format!("{url}/metrics")).await.unwrap();
+        assert_eq!(get(&http, &format!("{url}/healthz")).await.unwrap(), (200, "ok\n".to_owned()));
+        assert_eq!(
+            get(&http, &format!("{url}/readyz")).await.unwrap(),
+            (200, "ready\n".to_owned())
+        );
+        let (_, metrics) = get(&http, &format!("{url}/metrics")).await.unwrap();
         assert!(metrics.ends_with("# EOF\n"), "{metrics}");
         all.extend(served(&metrics));
     }
-    // This cluster has no authentication or certificates; the TLS tests cover those metrics.
-    let is_of_tls = |name: &String| {
-        ["_access_refused_total", "_certificate_expires_timestamp_seconds"]
-            .iter()
-            .any(|end| name.ends_with(end))
-    };
-    let (of_tls, others): (BTreeSet<_>, BTreeSet<_>) =
-        documented().into_iter().partition(is_of_tls);
-    assert_eq!(of_tls.len(), 6, "{of_tls:?}");
+    // Nobody is refused here; the TLS tests cover those metrics.
+    let (refusals, others): (BTreeSet<_>, BTreeSet<_>) =
+        documented().into_iter().partition(|it| it.ends_with("_access_refused_total"));
+    assert_eq!(refusals.len(), 3, "{refusals:?}");
     // The tests of sites look at those of a host.
     let (of_host, others): (BTreeSet<_>, BTreeSet<_>) =
         others.into_iter().partition(|it| it.starts_with("bessemer_api_host_"));
@@ -104,18 +103,18 @@ async fn served_metrics_match_documentation() -> anyhow::Result<()> {
     assert_eq!(all, others);
 
     let conductor = cluster.metrics_url("conductor-0")?;
-    let (_, metrics) = get(&format!("{conductor}/metrics")).await.unwrap();
+    let (_, metrics) = get(&http, &format!("{conductor}/metrics")).await.unwrap();
     let written =
         "bessemer_conductor_steps_total{step=\"deploy.write_image\",outcome=\"completed\"} 1";
     assert!(metrics.contains(written), "{metrics}");
     wait_for("events that are all published", LIMIT, async || {
-        let (_, metrics) = get(&format!("{conductor}/metrics")).await?;
+        let (_, metrics) = get(&http, &format!("{conductor}/metrics")).await?;
         let wanted = "bessemer_conductor_publication_lag_seconds 0.0";
         metrics.contains(wanted).then_some(()).ok_or(metrics)
     })
     .await?;
     let cache = cluster.metrics_url("image-cache-0")?;
-    let (_, metrics) = get(&format!("{cache}/metrics")).await.unwrap();
+    let (_, metrics) = get(&http, &format!("{cache}/metrics")).await.unwrap();
     for line in [
         "bessemer_image_cache_requests_total{result=\"miss\"} 1",
         "bessemer_image_cache_preparations_total{outcome=\"PREPARED\"} 1",
@@ -133,7 +132,7 @@ async fn served_metrics_match_documentation() -> anyhow::Result<()> {
     ] {
         let url = format!("{}/readyz", cluster.metrics_url(process)?);
         wait_for(&format!("{process} that is not ready"), LIMIT, async || {
-            match get(&url).await? {
+            match get(&http, &url).await? {
                 (503, said) if reasons.iter().any(|reason| said.contains(reason)) => Ok(()),
                 other => Err(format!("{other:?}")),
             }
@@ -162,10 +161,15 @@ impl Prometheus {
         let jobs = targets.iter().map(|(job, processes)| {
             let address = |process: &&str| {
                 let url = cluster.metrics_url(process)?;
-                anyhow::Ok(url.trim_start_matches("http://").to_owned())
+                anyhow::Ok(url.trim_start_matches("https://").to_owned())
             };
             let addresses = processes.iter().map(address).collect::<anyhow::Result<Vec<_>>>()?;
-            anyhow::Ok(json!({"job_name": job, "static_configs": [{"targets": addresses}]}))
+            anyhow::Ok(json!({
+                "job_name": job,
+                "scheme": "https",
+                "tls_config": {"ca_file": cluster.pki.as_ref().unwrap().ca_file()},
+                "static_configs": [{"targets": addresses}],
+            }))
         });
         let config = json!({
             "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
@@ -187,7 +191,7 @@ impl Prometheus {
 
     /// The alerts that fire now.
     async fn firing(&self) -> Result<BTreeSet<String>, String> {
-        let (_, answer) = get(&self.url).await?;
+        let (_, answer) = get(&reqwest::Client::new(), &self.url).await?;
         let answer: Value = serde_json::from_str(&answer).map_err(|error| error.to_string())?;
         let alerts = answer["data"]["alerts"].as_array().ok_or_else(|| answer.to_string())?;
         let firing = alerts.iter().filter(|alert| alert["state"] == "firing");
@@ -205,7 +209,7 @@ impl Prometheus {
 
 #[tokio::test]
 async fn alerts_fire_when_a_conductor_is_killed_and_when_a_node_is_stuck() -> anyhow::Result<()> {
-    let options = Options { members: 1, nats: false, ..Options::default() };
+    let options = Options { conductors: 2, ..Options::site() };
     let mut cluster = Cluster::start(&options).await?;
     cluster.enrol("m1", 64 << 20).await?;
     cluster.client.manage_node(verb("m1")).await?;

@@ -22,8 +22,7 @@ async fn assert_publishes(server: &str, conductor: &str, secret: &str, subscribe
     let conductor =
         conductor.replace("SECRET", &format!("{path}/secret")).replace("ADDRESS", &address);
     let conductor_config = format!("[nats]\n{conductor}\n");
-    let options =
-        Options { members: 1, conductors: 1, nats: false, conductor_config, ..Options::default() };
+    let options = Options { conductor_config, ..Options::site() };
     let _cluster = Cluster::start(&options).await.unwrap();
     let client = subscriber.retry_on_initial_connect().connect(&address).await.unwrap();
     let jetstream = async_nats::jetstream::new(client);

@@ -19,8 +19,7 @@ fn partition_image(cluster: &Cluster, partitions: PartitionLayout) -> Deployment
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_system_is_deployed_with_swap_and_a_config_drive() {
-    let cluster =
-        Cluster::start(&Options { members: 1, nats: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(&Options { conductors: 2, ..Options::site() }).await.unwrap();
     // A realistic size, because `mkfs.fat` considers the whole disk.
     let (_device, node) = LoopDevice::machine(&cluster, "divided", 64 << 30).await;
     let layout = PartitionLayout { swap_mb: 128, ephemeral_gb: 1, ..PartitionLayout::default() };

@@ -5,13 +5,10 @@ use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_proto::v1::{
-    CleanNodeRequest, DeploymentSpec, Node, NodeSpec, PrepareImageRequest, RequestedStep,
-    StepState, UpdateNodeRequest,
+    CleanNodeRequest, DeploymentSpec, Node, NodeSpec, RequestedStep, StepState, UpdateNodeRequest,
 };
 use bessemer_testkit::{Cluster, Options, prost_struct, verb, wait_for};
-use futures::StreamExt;
 use uuid::Uuid;
 
 use crate::images::{LARGE_DISK_BYTES, RAW_DIGEST, assert_holds_image, deployment};
@@ -45,8 +42,7 @@ esac
 "#;
 
 async fn start() -> Cluster {
-    let cluster =
-        Cluster::start(&Options { members: 1, nats: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(&Options { conductors: 2, ..Options::site() }).await.unwrap();
     install(&cluster, "waiting", WAITING_PLUGIN);
     cluster
 }
@@ -147,16 +143,9 @@ async fn the_documented_plugin_deploys_a_machine_by_itself() {
         ..UpdateNodeRequest::default()
     };
     cluster.client.update_node(update).await.unwrap();
-    let request =
-        PrepareImageRequest { image: deployment(&cluster).image, ..PrepareImageRequest::default() };
-    let mut updates = cluster.client.prepare_image(request);
-    let mut prepared = None;
-    while let Some(update) = updates.next().await {
-        if let Some(Update::Image(image)) = update.unwrap().update {
-            prepared = Some(image);
-        }
-    }
-    let url = format!("{}/raw", prepared.unwrap().urls[0]);
+    std::os::unix::fs::symlink(&crate::images::IMAGE.raw, cluster.home().join("os.raw")).unwrap();
+    let web = crate::baremetal::WebServer::start(&cluster).await;
+    let url = format!("{}/os.raw", web.url);
     let deployment = |url: &str| {
         by_steps(vec![RequestedStep {
             step: "write_raw".to_owned(),

@@ -47,13 +47,7 @@ pub(crate) async fn managed(cluster: &Cluster, bmc: &RedfishBmc) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_external_power_changes_and_faults_while_bmc_is_unreachable() {
-    let options = Options {
-        members: 1,
-        conductors: 1,
-        nats: false,
-        conductor_config: CONFIG.to_owned(),
-        ..Options::default()
-    };
+    let options = Options { conductor_config: CONFIG.to_owned(), ..Options::site() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     let bmc = RedfishSimulator::start(1).unwrap().bmcs()[0].clone();
     managed(&cluster, &bmc).await;

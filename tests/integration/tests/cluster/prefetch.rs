@@ -7,8 +7,7 @@ use crate::images::placed;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn prefetch_fills_every_cache_or_names_the_failed_one() {
-    let options =
-        Options { members: 1, conductors: 1, caches: 2, nats: false, ..Options::default() };
+    let options = Options { caches: 2, ..Options::site() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     let image = placed(&cluster);
     let prefetch =
@@ -17,7 +16,7 @@ async fn prefetch_fills_every_cache_or_names_the_failed_one() {
     let (text, errors) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{text}{errors}");
-    let own = |number: usize| format!("http://{}", cluster.caches[number].proxy.address());
+    let own = |number: usize| format!("https://{}", cluster.caches[number].proxy.address());
     assert!(text.contains(&own(0)) && text.contains(&own(1)), "{text}");
     let request = GetImageRequest { image: "disk.qcow2".to_owned() };
     assert!(cluster.client.get_image(request).await.unwrap().resolved.is_some());
@@ -25,5 +24,5 @@ async fn prefetch_fills_every_cache_or_names_the_failed_one() {
     cluster.caches[1].process.kill();
     let output = prefetch(&cluster).unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && errors.contains("image cache http://"), "{errors}");
+    assert!(!output.status.success() && errors.contains("image cache https://"), "{errors}");
 }

@@ -50,12 +50,9 @@ async fn services_use_their_proxy_setting_only_for_outside_servers() {
     let proxy = Server::start(image).await;
     let variables = ["BESSEMER__PROXY", "BESSEMER_AGENT_PROXY"];
     let options = Options {
-        members: 1,
-        conductors: 1,
-        nats: false,
         member_config: format!("proxy = {:?}\nrest_configdrive_urls = ['{ORIGIN}/']\n", proxy.url),
         conductor_environment: variables.map(|it| (it.to_owned(), proxy.url.clone())).into(),
-        ..Options::default()
+        ..Options::site()
     };
     let cluster = Cluster::start(&options).await.unwrap();
     let run = |line: &str| {
@@ -82,7 +79,7 @@ async fn services_use_their_proxy_setting_only_for_outside_servers() {
     assert_eq!(proxy.take_requests(), [""; 0]);
 
     let body = json!({"target": "rebuild", "configdrive": format!("{ORIGIN}/drive")});
-    reqwest::Client::new()
+    crate::http::client(&cluster)
         .put(format!("{}/v1/nodes/m/states/provision", cluster.rest_url(1).unwrap()))
         .header("x-openstack-ironic-api-version", "latest")
         .header("content-type", "application/json")
@@ -105,7 +102,7 @@ fn empty_ironic(_path: &str) -> Vec<u8> {
 async fn import_obeys_proxy_variables_and_falls_back_to_a_direct_connection() {
     let proxy = Server::start(empty_ironic).await;
     let ironic = Server::start(empty_ironic).await;
-    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let options = Options::site();
     let cluster = Cluster::start(&options).await.unwrap();
     let import = |proxy: &str, exceptions: &str| {
         let arguments = ["import", "ironic", "--url", &ironic.url, "--dry-run"];

@@ -103,15 +103,18 @@ struct Machine {
     python: PathBuf,
     disks: [PathBuf; 2],
     rest_url: String,
+    ca_file: PathBuf,
 }
 
 impl Machine {
     fn boot(&self) -> Child {
         let config = self.home.join("agent.conf");
         let (rest_url, port) = (&self.rest_url, free_port());
+        let ca_file = self.ca_file.display();
         let settings = format!(
             "[DEFAULT]\napi_url = {rest_url}\nlisten_host = 127.0.0.1\nlisten_port = {port}\n\
              advertise_host = 127.0.0.1\nadvertise_port = {port}\n\
+             cafile = {ca_file}\n\
              disk_wait_attempts = 1\nip_lookup_attempts = 1\n\
              inspection_collectors = default\ninspection_dhcp_wait_timeout = 0\n"
         );
@@ -186,10 +189,7 @@ impl Site {
     }
 
     async fn with_disks(members: u64, [small_bytes, large_bytes]: [u64; 2]) -> Self {
-        let cluster =
-            Cluster::start(&Options { members, conductors: 1, nats: false, ..Options::default() })
-                .await
-                .unwrap();
+        let cluster = Cluster::start(&Options { members, ..Options::site() }).await.unwrap();
         let simulator = RedfishSimulator::start(1).unwrap();
         let home = cluster.home().join("python-agent");
         install_manager(&home);
@@ -209,6 +209,7 @@ impl Site {
             python: environment.await.unwrap(),
             disks: disks.each_ref().map(|disk| disk.0.clone()),
             rest_url: cluster.rest_url(1).unwrap(),
+            ca_file: cluster.pki.as_ref().unwrap().ca_file(),
         };
         let machine = tokio::spawn(machine.run(simulator.switched()));
         let driver_info = prost_struct([

@@ -24,8 +24,8 @@ fn from_iso() -> DeploymentSpec {
 }
 
 async fn start() -> (Cluster, Node) {
-    let conductor_config = "[http]\nlisten = \"127.0.0.1:0\"\n".to_owned();
-    let options = Options { members: 1, nats: false, conductor_config, ..Options::default() };
+    let conductor_config = "[http]\ninsecure = true\nlisten = \"127.0.0.1:0\"\n".to_owned();
+    let options = Options { conductors: 2, conductor_config, ..Options::site() };
     let cluster = Cluster::start(&options).await.unwrap();
     let node = cluster.available_node(NAME, DISK_BYTES).await.unwrap();
     std::fs::write(cluster.disk(&node), vec![0xa5; DISK_BYTES as usize]).unwrap();

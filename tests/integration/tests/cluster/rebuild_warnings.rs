@@ -20,7 +20,7 @@ pub(crate) fn warnings(cluster: &Cluster, line: &str) -> String {
 }
 
 async fn start(nodes: &[&str]) -> Cluster {
-    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let options = Options::site();
     let cluster = Cluster::start(&options).await.unwrap();
     for name in nodes {
         cluster.available_node(name, 256 << 20).await.unwrap();

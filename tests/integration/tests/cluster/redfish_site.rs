@@ -1,6 +1,7 @@
 //! A cluster with machines behind Redfish BMCs. A machine that boots its virtual CD or the network
 //! runs an agent.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
@@ -33,13 +34,7 @@ impl Site {
     }
 
     pub(crate) async fn with_config(machines: usize, conductor_config: String) -> Self {
-        let options = Options {
-            members: 1,
-            conductors: 1,
-            nats: false,
-            conductor_config,
-            ..Options::default()
-        };
+        let options = Options { conductor_config, ..Options::site() };
         let cluster = Cluster::start(&options).await.unwrap();
         let simulator = RedfishSimulator::start(machines).unwrap();
         let homes: Vec<_> = (0..machines).map(|machine| home(&cluster, machine)).collect();
@@ -48,7 +43,7 @@ impl Site {
             fs::File::create(home.join("a.img")).unwrap().set_len(LARGE_DISK_BYTES).unwrap();
         }
         let machines =
-            tokio::spawn(run_machines(homes, cluster.api_urls().to_vec(), simulator.switched()));
+            tokio::spawn(run_machines(homes, cluster.agent_environment(), simulator.switched()));
         Self { cluster, simulator, machines }
     }
 
@@ -126,7 +121,7 @@ fn home(cluster: &Cluster, machine: usize) -> PathBuf {
 
 async fn run_machines(
     homes: Vec<PathBuf>,
-    api_urls: Vec<String>,
+    environment: Vec<(&'static str, OsString)>,
     mut switched: mpsc::UnboundedReceiver<Switched>,
 ) {
     let mut agents: Vec<Option<Child>> = homes.iter().map(|_| None).collect();
@@ -135,12 +130,12 @@ async fn run_machines(
             agent.kill().await.unwrap();
         }
         if matches!(boots, Some(Boot::Cd | Boot::Network)) {
-            agents[machine] = Some(start_agent(machine, &homes[machine], &api_urls));
+            agents[machine] = Some(start_agent(machine, &homes[machine], &environment));
         }
     }
 }
 
-fn start_agent(machine: usize, home: &Path, api_urls: &[String]) -> Child {
+fn start_agent(machine: usize, home: &Path, environment: &[(&str, OsString)]) -> Child {
     let memory = home.join("memory");
     fs::remove_dir_all(&memory).ok();
     let mut agent = Command::new(binary("bessemer-agent"));
@@ -154,8 +149,6 @@ fn start_agent(machine: usize, home: &Path, api_urls: &[String]) -> Child {
     if let Ok(uuid) = fs::read_to_string(home.join("uuid")) {
         agent.arg("--system-uuid").arg(uuid);
     }
-    for url in api_urls {
-        agent.arg("--api-url").arg(url);
-    }
+    agent.envs(environment.to_vec());
     agent.stdin(Stdio::null()).kill_on_drop(true).spawn().unwrap()
 }

@@ -20,7 +20,7 @@ const NAME: &str = "refuser";
 /// Requests that fail the API's own validation append nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_api_refuses_before_anything_is_appended() {
-    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let options = Options::site();
     let cluster = Cluster::start(&options).await.unwrap();
     cluster.available_node(NAME, LARGE_DISK_BYTES).await.unwrap();
     let before = cluster.client.get_status(GetStatusRequest {}).await.unwrap().revision;
@@ -95,7 +95,7 @@ async fn the_api_refuses_before_anything_is_appended() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replayed_command_id_has_the_first_outcome() {
-    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let options = Options::site();
     let cluster = Cluster::start(&options).await.unwrap();
     cluster.enrol(NAME, LARGE_DISK_BYTES).await.unwrap();
     let request = SetNodeMaintenanceRequest {
@@ -128,7 +128,7 @@ const SMALL_DISK_BYTES: u64 = 16 << 20;
 /// A defect in the image fails the deployment before the machine is touched, and nothing is cached.
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_images_fail_before_the_machine_is_touched() {
-    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let options = Options::site();
     let cluster = Cluster::start(&options).await.unwrap();
     let node = cluster.available_node(NAME, SMALL_DISK_BYTES).await.unwrap();
     let disk = cluster.disk(&node);

@@ -58,7 +58,7 @@ impl Registry {
     /// A small cluster whose image cache can reach it, and has no login.
     pub(crate) fn cluster_options(&self) -> Options {
         let cache_config = format!("[http]\ninsecure_registries = [\"{}\"]\n", self.host);
-        Options { nats: false, members: 1, conductors: 1, cache_config, ..Options::default() }
+        Options { cache_config, ..Options::site() }
     }
 
     /// Stores a blob, and returns its descriptor.

@@ -21,7 +21,7 @@ fn name(number: usize) -> String {
 
 impl Rack {
     async fn start(count: usize) -> Self {
-        let options = Options { members: 1, nats: false, tls: true, ..Options::default() };
+        let options = Options { conductors: 2, ..Options::site() };
         let cluster = Cluster::start(&options).await.unwrap();
         let mut nodes = Vec::new();
         for number in 0..count {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use bessemer_proto::v1::GetStatusRequest;
-use bessemer_testkit::{Cluster, Options, Process, binary, settled_history, wait_for};
+use bessemer_testkit::{Cluster, Options, Process, settled_history, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restart_preserves_state() {
-    let options = Options { conductors: 1, nats: false, ..Options::default() };
+    let options = Options { members: 3, ..Options::site() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     for name in ["a", "b", "c"] {
         cluster.available_node(name, 64 << 20).await.unwrap();
@@ -47,10 +47,7 @@ async fn restart_preserves_state() {
 
 /// Checks the hash chain with `bessemer event verify`.
 fn assert_verified(cluster: &Cluster, revision: u64) {
-    let output = std::process::Command::new(binary("bessemer"))
-        .args(["--api", &cluster.api_urls()[0], "event", "verify"])
-        .output()
-        .unwrap();
+    let output = cluster.bessemer(&[1], &["event", "verify"]).unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
     assert!(said.contains(&revision.to_string()), "{said}");

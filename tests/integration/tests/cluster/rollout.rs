@@ -94,7 +94,8 @@ async fn systems() -> (String, Arc<Mutex<BTreeSet<String>>>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bad_image_stops_at_the_canary_and_a_good_one_survives_every_kill() {
-    let mut cluster = Cluster::start(&Options { nats: false, ..Options::default() }).await.unwrap();
+    let mut cluster =
+        Cluster::start(&Options { nats: false, ..Options::replicated_site() }).await.unwrap();
     let names = fleet(&cluster).await;
     let image = image(&cluster);
 

@@ -176,7 +176,7 @@ async fn ramdisk_interface_in_instance_info_boots_once_and_spares_the_disk() {
     let keys = "--driver-info force_persistent_boot_device=Never";
     site.enroll(0, "n", &format!("--port {} {keys}", mac_address(0))).await;
     let patch = r#"[{"op": "add", "path": "/instance_info/deploy_interface", "value": "ramdisk"}]"#;
-    let request = reqwest::Client::new()
+    let request = crate::http::client(&site.cluster)
         .patch(site.cluster.rest_url(1).unwrap() + "/v1/nodes/n")
         .header("X-OpenStack-Ironic-API-Version", "1.80")
         .header("Content-Type", "application/json");

@@ -20,7 +20,7 @@ const INSTANCE_TOKEN: &str = "pl4nt3d-instance-5119";
 const CHASSIS: &str = "#!/bin/sh\nif [ \"$2\" = get ]; then echo \"$3:0\"; fi\n";
 
 fn options(sealed: bool) -> Options {
-    Options { members: 1, conductors: 1, nats: false, tls: true, sealed, ..Options::default() }
+    Options { sealed, ..Options::site() }
 }
 
 /// A node whose BMC requires a password, which the command reads from a file.
@@ -289,4 +289,12 @@ async fn readers_see_no_user_data_and_no_tokens_in_urls() {
     }
     let drive = node.status.unwrap().deployment.unwrap().spec.unwrap().config_drive.unwrap();
     assert_eq!(drive.user_data, b"******");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rotate_without_keys_names_the_setting() {
+    let cluster = Cluster::start(&options(false)).await.unwrap();
+    let output = cluster.bessemer(&[1], &["secrets", "rotate"]).unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && errors.contains("secret_keys_file"), "{errors}");
 }

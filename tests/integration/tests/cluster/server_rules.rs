@@ -196,7 +196,6 @@ async fn enrolling_is_idempotent_and_a_duplicate_cannot_erase() {
     let findings = client.get_diagnosis(Default::default()).await.unwrap().findings;
     let text = format!("node {name} has the same BMC");
     assert_eq!(findings.iter().filter(|it| it.message.contains(&text)).count(), 1, "{findings:?}");
-    site.fails("secrets rotate", &["secret_keys_file"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

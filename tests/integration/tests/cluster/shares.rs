@@ -5,9 +5,8 @@ use bessemer_testkit::{Cluster, Options, free_port};
 #[tokio::test(flavor = "multi_thread")]
 async fn conductor_answers_the_boot_script_of_a_node_outside_its_share() {
     let address = format!("127.0.0.1:{}", free_port());
-    let conductor_config = format!("[http]\nlisten = \"{address}\"\n");
-    let options =
-        Options { members: 3, conductors: 1, nats: false, conductor_config, ..Options::default() };
+    let conductor_config = format!("[http]\ninsecure = true\nlisten = \"{address}\"\n");
+    let options = Options { members: 3, conductor_config, ..Options::site() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     // A drained conductor owns no nodes.
     for command in [

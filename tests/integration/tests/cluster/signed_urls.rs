@@ -12,12 +12,9 @@ async fn a_rebuild_with_a_wrong_url_key_leaves_the_system_running() {
     let key = tempfile::NamedTempFile::new().unwrap();
     fs::write(key.path(), "the first key, which has at least 32 bytes").unwrap();
     let options = Options {
-        members: 1,
-        conductors: 1,
-        nats: false,
         cache_config: format!("url_key_files = [{:?}]\n", key.path()),
         conductor_config: format!("[signed_urls]\nkey_file = {:?}\n", key.path()),
-        ..Options::default()
+        ..Options::site()
     };
     let mut cluster = Cluster::start(&options).await.unwrap();
     let node = cluster.available_node("n", LARGE_DISK_BYTES).await.unwrap();

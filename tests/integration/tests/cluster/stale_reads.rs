@@ -11,8 +11,7 @@ const PATIENCE: Duration = Duration::from_secs(8);
 
 async fn read_without_majority(member_config: &str) -> Result<Node, Error> {
     let member_config = member_config.to_owned();
-    let options =
-        Options { members: 3, conductors: 1, nats: false, member_config, ..Options::default() };
+    let options = Options { members: 3, member_config, ..Options::site() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     cluster.enrol("m1", 1 << 20).await.unwrap();
     let client = cluster.client_of(&[1]).unwrap();

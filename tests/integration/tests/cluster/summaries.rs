@@ -11,8 +11,7 @@ use crate::images::{LARGE_DISK_BYTES, deployment};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn summaries_of_a_deployment_have_its_states_and_no_user_data() {
-    let cluster =
-        Cluster::start(&Options { members: 1, conductors: 1, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(&Options { nats: true, ..Options::site() }).await.unwrap();
     let nats = cluster.nats.as_ref().unwrap().connect().await.unwrap();
     let mut messages = nats.subscribe("bessemer.*.node.>").await.unwrap();
     cluster.available_node("m", LARGE_DISK_BYTES).await.unwrap();

@@ -17,7 +17,7 @@ const NAME: &str = "survivor";
 
 /// A cluster in the middle of an image write.
 async fn half_written() -> (Cluster, Node) {
-    half_written_in(&Options::default()).await
+    half_written_in(&Options::replicated_site()).await
 }
 
 async fn half_written_in(options: &Options) -> (Cluster, Node) {
@@ -135,7 +135,7 @@ async fn an_image_cache_is_lost(place: usize) {
         caches: 2,
         cache_config: format!("url_key_files = [{:?}]\n", key.path()),
         conductor_config: format!("[signed_urls]\nkey_file = {:?}\n", key.path()),
-        ..Options::default()
+        ..Options::replicated_site()
     };
     let (mut cluster, node) = half_written_in(&options).await;
     cluster.caches[place].process.kill();

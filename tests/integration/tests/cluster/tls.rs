@@ -23,7 +23,7 @@ use crate::images::{LARGE_DISK_BYTES, assert_holds_image, deployment};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn small() -> Options {
-    Options { members: 1, conductors: 1, nats: false, tls: true, ..Options::default() }
+    Options::site()
 }
 
 /// A client with a short deadline.
@@ -40,7 +40,7 @@ async fn said(client: &Client) -> Result<u64, Error> {
 /// writes from both caches.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_with_certificates_deploys() {
-    let options = Options { caches: 2, tls: true, ..Options::default() };
+    let options = Options { caches: 2, ..Options::replicated_site() };
     let cluster = Cluster::start(&options).await.unwrap();
     let node = cluster.available_node("sealed", LARGE_DISK_BYTES).await.unwrap();
     cluster.deploy("sealed", deployment(&cluster)).await.unwrap();

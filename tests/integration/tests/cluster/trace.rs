@@ -70,13 +70,11 @@ async fn traced_cluster() -> (Cluster, Collector) {
     let (endpoint, collector) = collect().await;
     let telemetry = format!("[telemetry]\notlp_endpoint = \"{endpoint}\"\n");
     let options = Options {
-        members: 1,
         conductors: 2,
-        nats: false,
         member_config: telemetry.clone(),
         conductor_config: telemetry.clone(),
         cache_config: telemetry,
-        ..Options::default()
+        ..Options::site()
     };
     (Cluster::start(&options).await.unwrap(), collector)
 }
@@ -122,8 +120,8 @@ async fn a_cleaning_and_its_deployment_are_one_tree_with_a_link_to_the_caller() 
     });
     let caller = format!("00-{}-{}-01", "ab".repeat(16), "cd".repeat(8));
     request.metadata_mut().insert("traceparent", caller.parse().unwrap());
-    let channel = tonic::transport::Endpoint::from_shared(cluster.api_urls()[0].clone()).unwrap();
-    let mut client = NodeServiceClient::new(channel.connect_lazy());
+    let endpoint = cluster.transport().endpoint(&cluster.api_urls()[0]).unwrap();
+    let mut client = NodeServiceClient::new(cluster.transport().channel(&endpoint));
     client.provide_and_deploy_node(request).await.unwrap();
     let active = cluster.until_state("m", "active").await.unwrap();
     wait_for("the agent's span", Duration::from_secs(60), async || {
@@ -218,8 +216,7 @@ async fn traces_reach_a_collector_by_https() {
     let server = Server::builder().add_service(TraceServiceServer::new(collector.clone()));
     tokio::spawn(server.serve_with_incoming(files.service(&[]).unwrap().grpc(listener).incoming()));
 
-    let options =
-        Options { members: 1, conductors: 1, nats: false, member_config, ..Options::default() };
+    let options = Options { member_config, ..Options::site() };
     let cluster = Cluster::start(&options).await.unwrap();
     cluster.enrol("m", LARGE_DISK_BYTES).await.unwrap();
     wait_for("span", Duration::from_secs(60), async || {
@@ -234,10 +231,7 @@ async fn traces_reach_a_collector_by_https() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_site_setting_gives_running_processes_a_collector() {
     let (endpoint, collector) = collect().await;
-    let cluster =
-        Cluster::start(&Options { members: 1, conductors: 1, nats: false, ..Options::default() })
-            .await
-            .unwrap();
+    let cluster = Cluster::start(&Options::site()).await.unwrap();
     let run =
         |arguments: &[&str]| assert!(cluster.bessemer(&[1], arguments).unwrap().status.success());
     run(&["cluster", "settings", &format!("telemetry.otlp_endpoint={endpoint}")]);

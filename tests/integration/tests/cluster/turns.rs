@@ -10,13 +10,7 @@ use crate::images::{IMAGE_BYTES, assert_holds_image, deployment};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn queues_deployments_and_completes_all() {
-    let options = Options {
-        members: 1,
-        conductors: 1,
-        nats: false,
-        deploys_at_once: 1,
-        ..Options::default()
-    };
+    let options = Options { deploys_at_once: 1, ..Options::site() };
     let cluster = Cluster::start(&options).await.unwrap();
     let names = ["first", "second", "third"];
     let mut nodes = Vec::new();
@@ -56,16 +50,11 @@ async fn queues_deployments_and_completes_all() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_waits_for_its_boot_frees_its_slot() {
-    let conductor_config =
-        format!("[http]\nlisten = \"127.0.0.1:{}\"\n", bessemer_testkit::free_port());
-    let options = Options {
-        members: 1,
-        conductors: 1,
-        nats: false,
-        deploys_at_once: 1,
-        conductor_config,
-        ..Options::default()
-    };
+    let conductor_config = format!(
+        "[http]\ninsecure = true\nlisten = \"127.0.0.1:{}\"\n",
+        bessemer_testkit::free_port()
+    );
+    let options = Options { deploys_at_once: 1, conductor_config, ..Options::site() };
     let cluster = Cluster::start(&options).await.unwrap();
     for (name, boot_timeout_seconds) in [("silent", 3600), ("next", 0)] {
         cluster.available_node(name, crate::images::LARGE_DISK_BYTES).await.unwrap();

@@ -17,16 +17,7 @@ async fn cluster() -> Cluster {
         8 * MIB,
         64 * MIB
     );
-    Cluster::start(&Options {
-        members: 1,
-        conductors: 1,
-        caches: 2,
-        nats: false,
-        cache_config,
-        ..Options::default()
-    })
-    .await
-    .unwrap()
+    Cluster::start(&Options { caches: 2, cache_config, ..Options::site() }).await.unwrap()
 }
 
 /// Also returns the number of pieces that were sent.

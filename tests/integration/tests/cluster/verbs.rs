@@ -20,8 +20,7 @@ const DISK_BYTES: u64 = 64 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_machine_is_inspected_erased_and_adopted() {
-    let cluster =
-        Cluster::start(&Options { members: 1, nats: false, ..Options::default() }).await.unwrap();
+    let cluster = Cluster::start(&Options { conductors: 2, ..Options::site() }).await.unwrap();
     let node = cluster.available_node("m", DISK_BYTES).await.unwrap();
     let disk = cluster.disk(&node);
     cluster.client.manage_node(verb("m")).await.unwrap();
@@ -71,7 +70,7 @@ fn record(disk: &std::path::Path, name: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_machine_is_rescued_serviced_and_held_and_keeps_its_deployment() {
-    let options = Options { members: 1, nats: false, ..Options::default() };
+    let options = Options { conductors: 2, ..Options::site() };
     let cluster = Cluster::start(&options).await.unwrap();
     let node = cluster.available_node("m", crate::images::LARGE_DISK_BYTES).await.unwrap();
     let disk = cluster.disk(&node);
@@ -130,7 +129,7 @@ async fn a_machine_is_rescued_serviced_and_held_and_keeps_its_deployment() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sends_soft_power_off_and_nmi() {
-    let options = Options { members: 1, nats: false, ..Options::default() };
+    let options = Options { conductors: 2, ..Options::site() };
     let cluster = Cluster::start(&options).await.unwrap();
     let disk = cluster.disk(&cluster.available_node("m", DISK_BYTES).await.unwrap());
     let power = |target: PowerTarget, limit_seconds| SetNodePowerRequest {
@@ -164,7 +163,7 @@ async fn sends_soft_power_off_and_nmi() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sets_indicator_and_ejects_media_before_next_user() {
     const ISO: &str = "http://images/data.iso";
-    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let options = Options::site();
     let cluster = Cluster::start(&options).await.unwrap();
     let disk = cluster.disk(&cluster.available_node("m", DISK_BYTES).await.unwrap());
     let node = |arguments: &[&str]| {
@@ -194,7 +193,7 @@ async fn sets_indicator_and_ejects_media_before_next_user() {
 #[tokio::test(flavor = "multi_thread")]
 async fn takeover_does_not_resend_nmi() {
     const RESETS: &str = "/Actions/#ComputerSystem.Reset/ResetType@Redfish.AllowableValues";
-    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let options = Options::site();
     let mut cluster = Cluster::start(&options).await.unwrap();
     let bmc = RedfishSimulator::start(1).unwrap().bmcs()[0].clone();
     managed(&cluster, &bmc).await;
@@ -239,7 +238,7 @@ fn settings(setting: Struct) -> Struct {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_configures_and_updates_firmware_out_of_band() {
-    let options = Options { members: 1, nats: false, ..Options::default() };
+    let options = Options { conductors: 2, ..Options::site() };
     let cluster = Cluster::start(&options).await.unwrap();
     let node = cluster.available_node("m", DISK_BYTES).await.unwrap();
     let disk = cluster.disk(&node);

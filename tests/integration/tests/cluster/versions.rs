@@ -11,8 +11,7 @@ fn versions(cluster: &Cluster) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_reports_every_version_and_names_a_process_that_is_down() {
-    let options =
-        Options { members: 1, conductors: 1, nats: false, tls: true, ..Options::default() };
+    let options = Options::site();
     let mut cluster = Cluster::start(&options).await.unwrap();
     let all_up = versions(&cluster);
     assert!(all_up["feature_level"].as_u64() >= Some(5), "{all_up}");

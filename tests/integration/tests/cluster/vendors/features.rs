@@ -61,7 +61,9 @@ async fn sensors_and_log_show_in_the_cli_and_in_metrics_and_a_change_of_health_i
         "{shown}"
     );
     lab.site.until("n", |status| status.health == "Critical").await;
-    let metrics = get(&(lab.site.cluster.metrics_url("conductor-0").unwrap() + "/metrics")).await;
+    let url = lab.site.cluster.metrics_url("conductor-0").unwrap() + "/metrics";
+    let response = crate::http::client(&lab.site.cluster).get(url).send().await.unwrap();
+    let metrics = response.text().await.unwrap();
     for line in [
         "node_health{node=\"n\"} 2",
         "node_sensor{node=\"n\",sensor=\"Inlet\",unit=\"Cel\"} 21",
@@ -80,7 +82,7 @@ async fn subscriptions_are_created_and_deleted_as_metal3_does_it() {
             "{}/v1/nodes/n/vendor_passthru?method={method}",
             lab.site.cluster.rest_url(1).unwrap()
         );
-        let request = reqwest::Client::new()
+        let request = crate::http::client(&lab.site.cluster)
             .request(verb, url)
             .header("x-openstack-ironic-api-version", "1.110");
         let response = request
@@ -138,7 +140,8 @@ async fn serves_generic_iso_with_members_and_time() {
     .unwrap();
     let iso = get(&format!("http://127.0.0.1:{}/v1/deploy-isos/site.iso", lab.http_port)).await;
     assert!(
-        iso.starts_with(&format!("api_urls {}\ntime 1", lab.site.cluster.api_urls()[0])),
+        iso.starts_with(&format!("api_urls {}\nca_sha256 ", lab.site.cluster.api_urls()[0]))
+            && iso.contains("\ntime 1"),
         "{iso}"
     );
     let url = format!("http://127.0.0.1:{}/v1/deploy-isos/http-boot.iso", lab.http_port);

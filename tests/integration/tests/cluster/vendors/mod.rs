@@ -47,7 +47,7 @@ impl Lab {
         }
         let (http, https) = (free_port(), free_port());
         let config = format!(
-            "[http]\nlisten = \"127.0.0.1:{http}\"\nramdisk_dir = {:?}\n[http.https]\nlisten = \"127.0.0.1:{https}\"\n",
+            "[http]\ninsecure = true\nlisten = \"127.0.0.1:{http}\"\nramdisk_dir = {:?}\n[http.https]\nlisten = \"127.0.0.1:{https}\"\n",
             ramdisk.path()
         );
         let site = Site::with_config(bmcs.len(), config).await;
