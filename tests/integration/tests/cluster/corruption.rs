@@ -10,7 +10,8 @@ use bessemer_proto::v1::{DeployNodeRequest, Node};
 use bessemer_testkit::{Cluster, Options, empty_disk, verb, wait_for};
 use uuid::Uuid;
 
-use crate::images::{LARGE_DISK_BYTES, assert_holds_image, assert_no_table, deployment, placed};
+use crate::images::large::{assert_holds_image, deployment, placed};
+use crate::images::{LARGE_DISK_BYTES, assert_no_table};
 
 const NAME: &str = "doubter";
 

@@ -3,9 +3,8 @@
 use bessemer_proto::v1::{ConfigDrive, DeploymentSpec, Node};
 use bessemer_testkit::{Cluster, Options, assert_stream_complete, digest_of_prefix, prost_struct};
 
-use crate::images::{
-    IMAGE_BYTES, LARGE_DISK_BYTES, RAW_DIGEST, assert_holds_image, deployment, partitions, tool,
-};
+use crate::images::large::{IMAGE_BYTES, RAW_DIGEST, assert_holds_image, deployment};
+use crate::images::{LARGE_DISK_BYTES, partitions, tool};
 
 /// An agent's memory limit, regardless of the image.
 const AGENT_RSS_BYTES_MAX: u64 = 64 << 20;

@@ -10,7 +10,7 @@ use bessemer_proto::v1::{DeploymentSpec, Node};
 use bessemer_testkit::{Cluster, PartitionedImage, deployment_of, digest_of_file};
 
 /// Size of the disk in the image.
-pub(crate) const IMAGE_BYTES: u64 = 256 << 20;
+pub(crate) const IMAGE_BYTES: u64 = 64 << 20;
 
 /// Size of machines' disks that are larger than the image.
 pub(crate) const LARGE_DISK_BYTES: u64 = 3 << 30;
@@ -18,10 +18,13 @@ pub(crate) const LARGE_DISK_BYTES: u64 = 3 << 30;
 /// The area at both ends of a disk that a GPT takes: LBA 0 to 33, and 33 more at the end.
 const TABLE_BYTES: u64 = 34 * 512;
 
-/// A disk with 128 MiB of files, and the digest of what `qemu-img` converts it to. Each test is a
-/// process; the first one of a run builds it.
-static SHARED: LazyLock<(PartitionedImage, String)> = LazyLock::new(|| {
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("partitioned-image");
+static SHARED: LazyLock<(PartitionedImage, String)> = LazyLock::new(|| shared(IMAGE_BYTES, 8));
+
+/// A disk with files, and the digest of what `qemu-img` converts it to. Each test is a process; the
+/// first one of a run builds it.
+fn shared(raw_bytes: u64, content_mib: u64) -> (PartitionedImage, String) {
+    let name = format!("partitioned-image-{content_mib}");
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let lock = fs::File::create(directory.with_extension("lock")).unwrap();
     lock.lock().unwrap();
     let run = std::env::var("NEXTEST_RUN_ID").unwrap_or_else(|_| std::process::id().to_string());
@@ -29,13 +32,37 @@ static SHARED: LazyLock<(PartitionedImage, String)> = LazyLock::new(|| {
     if !digest_file.exists() {
         fs::remove_dir_all(&directory).ok();
         fs::create_dir_all(&directory).unwrap();
-        let image = PartitionedImage::build(&directory, IMAGE_BYTES >> 20, 128).unwrap();
+        let image = PartitionedImage::build(&directory, raw_bytes >> 20, content_mib).unwrap();
         fs::write(&digest_file, image.converted_digest().unwrap()).unwrap();
     }
     let (raw, qcow2) = (directory.join("disk.raw"), directory.join("disk.qcow2"));
-    let image = PartitionedImage { raw, qcow2, raw_bytes: IMAGE_BYTES };
+    let image = PartitionedImage { raw, qcow2, raw_bytes };
     (image, fs::read_to_string(digest_file).unwrap())
-});
+}
+
+/// An image with 128 MiB of files, for tests that interrupt its transfer or limit memory.
+pub(crate) mod large {
+    use super::*;
+
+    pub(crate) const IMAGE_BYTES: u64 = 256 << 20;
+
+    static SHARED: LazyLock<(PartitionedImage, String)> =
+        LazyLock::new(|| shared(IMAGE_BYTES, 128));
+
+    pub(crate) static RAW_DIGEST: LazyLock<String> = LazyLock::new(|| SHARED.1.clone());
+
+    pub(crate) fn placed(cluster: &Cluster) -> PathBuf {
+        place(&SHARED.0, cluster)
+    }
+
+    pub(crate) fn deployment(cluster: &Cluster) -> DeploymentSpec {
+        deployment_of_file(&placed(cluster))
+    }
+
+    pub(crate) fn assert_holds_image(cluster: &Cluster, node: &Node) {
+        assert_holds(&cluster.disk(node), &SHARED.0);
+    }
+}
 
 pub(crate) static IMAGE: LazyLock<&PartitionedImage> = LazyLock::new(|| &SHARED.0);
 
@@ -43,17 +70,24 @@ pub(crate) static RAW_DIGEST: LazyLock<String> = LazyLock::new(|| SHARED.1.clone
 
 /// Puts the image where the cluster's cache may read it.
 pub(crate) fn placed(cluster: &Cluster) -> PathBuf {
+    place(&IMAGE, cluster)
+}
+
+fn place(image: &PartitionedImage, cluster: &Cluster) -> PathBuf {
     let path = cluster.home().join("disk.qcow2");
     if !path.exists() {
-        fs::copy(&IMAGE.qcow2, &path).unwrap();
+        fs::copy(&image.qcow2, &path).unwrap();
     }
     path
 }
 
 /// A deployment of the image.
 pub(crate) fn deployment(cluster: &Cluster) -> DeploymentSpec {
-    let path = placed(cluster);
-    deployment_of(&path, &digest_of_file(&path).unwrap())
+    deployment_of_file(&placed(cluster))
+}
+
+fn deployment_of_file(path: &Path) -> DeploymentSpec {
+    deployment_of(path, &digest_of_file(path).unwrap())
 }
 
 /// Checks that the disk holds the image and its unchanged partitions. Skips the bytes of the
@@ -63,18 +97,22 @@ pub(crate) fn assert_holds_image(cluster: &Cluster, node: &Node) {
 }
 
 pub(crate) fn assert_disk_holds_image(disk: &Path) {
-    assert_same_content(disk);
-    let original = partitions(&IMAGE.raw);
+    assert_holds(disk, &IMAGE);
+}
+
+fn assert_holds(disk: &Path, image: &PartitionedImage) {
+    assert_same_content(disk, image);
+    let original = partitions(&image.raw);
     let found = partitions(disk);
     assert_eq!(found[..original.len()], original, "{}", disk.display());
     assert_valid_table(disk);
 }
 
 /// The disk has the image's bytes, except for the tables at the image's ends.
-fn assert_same_content(disk: &Path) {
+fn assert_same_content(disk: &Path, image: &PartitionedImage) {
     const PIECE_BYTES: usize = 1 << 20;
-    let files = [disk, &IMAGE.raw].map(|path| fs::File::open(path).unwrap());
-    let end = IMAGE_BYTES - TABLE_BYTES;
+    let files = [disk, &image.raw].map(|path| fs::File::open(path).unwrap());
+    let end = image.raw_bytes - TABLE_BYTES;
     for at in (TABLE_BYTES..end).step_by(PIECE_BYTES) {
         let count = usize::try_from(end - at).unwrap().min(PIECE_BYTES);
         let [found, expected] = files.each_ref().map(|file| {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use bessemer_proto::v1::{Node, NodeStatus};
 use bessemer_testkit::{Cluster, Options, wait_for};
 
-use crate::images::{LARGE_DISK_BYTES, assert_holds_image, deployment};
+use crate::images::LARGE_DISK_BYTES;
+use crate::images::large::{assert_holds_image, deployment};
 
 /// The rate of each connection to the cache. The pack of about 64 MiB then takes 20 s.
 const SLOW_BYTES_PER_SECOND: u64 = 3 << 20;

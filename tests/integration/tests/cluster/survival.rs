@@ -5,7 +5,8 @@ use std::time::Duration;
 use bessemer_proto::v1::Node;
 use bessemer_testkit::{Cluster, Options, assert_stream_complete, wait_for};
 
-use crate::images::{LARGE_DISK_BYTES, assert_holds_image, deployment};
+use crate::images::LARGE_DISK_BYTES;
+use crate::images::large::{assert_holds_image, deployment};
 
 /// Slow enough that something can be killed in the middle: about 64 MiB come over the wire.
 const SLOW_BYTES_PER_SECOND: u64 = 12 << 20;
