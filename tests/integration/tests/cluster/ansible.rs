@@ -192,6 +192,11 @@ async fn playbook_gets_the_digest_that_a_preparation_has_deferred() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_playbook_writes_the_image_that_the_cache_prepared() {
     let site = start(WRITE).await;
+    // Only the node's own key can log in now.
+    let key = site.home.join("node_key");
+    std::fs::rename(site.home.join("user_key"), &key).unwrap();
+    let line = format!("node set {NAME} --driver-info ansible_key_file={}", key.display());
+    crate::rebuild_warnings::warnings(&site.cluster, &line);
     site.play(deployment(&site.cluster)).await;
     let active = site.cluster.until_state(NAME, "active").await.unwrap().status.unwrap();
     let image = active.deployment.unwrap().image.unwrap();

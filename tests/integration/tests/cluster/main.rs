@@ -51,6 +51,7 @@ mod refusal;
 mod registry;
 mod relay;
 mod request_limits;
+mod rest_deployments;
 mod restart;
 mod rollout;
 mod safety;
