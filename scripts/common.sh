@@ -50,7 +50,7 @@ last_release() {
     sed -n 's/^RELEASES = .*"\([^"]*\)",\?)$/\1/p' tests/compat/harness/releases.py
 }
 
-# skip REASON: reports a part of the running suite that cannot run. The suite then counts as skipped.
+# skip REASON: reports a part of the running suite that cannot run. The whole run then fails.
 skip() {
     echo "NOT RUN: $1" >&2
     echo "$1" >>"${BESSEMER_SKIPS:-/dev/null}"

@@ -15,31 +15,22 @@ record() {
     printf '%-8s %s: %s\n' "$@" | tee -a "$BESSEMER_RESULTS" | sed 's/^/== /'
 }
 
-# is_late: whether $BESSEMER_START_BY, in seconds since the epoch, has passed.
-is_late() {
-    [[ ${BESSEMER_START_BY:-} ]] && ((EPOCHSECONDS >= BESSEMER_START_BY))
-}
-
 # run_suite NAME ATTEMPTS COMMAND...: runs the command and records its result. It is repeated only
 # after a timeout, which is exit code 124. The command reports skipped parts in $BESSEMER_SKIPS.
+# Sets `result`.
 run_suite() {
     local name=$1
     local attempts=$2
     local start=$SECONDS
     local attempt skips status
-    local result=ok
     local detail=
-    if is_late; then
-        record SKIPPED "$name" "too little time is left"
-        return
-    fi
+    result=ok
     skips=$(mktemp)
     for ((attempt = 1; ; attempt++)); do
         status=0
         : >"$skips"
         BESSEMER_SKIPS=$skips "${@:3}" || status=$?
         ((status == 124 && attempt < attempts)) || break
-        ! is_late || break
         echo "== $name timed out, and is repeated"
         result=RETRIED
         detail+="; attempt $attempt timed out"
@@ -57,7 +48,7 @@ count_results() {
     grep -c "^$1 " "$BESSEMER_RESULTS" || true
 }
 
-# summarize: prints the summary, and fails if a suite has failed.
+# summarize: prints the summary, and fails if a suite has failed or has skipped a part.
 summarize() {
     if [[ $owns_results ]]; then
         echo "== summary"
@@ -65,5 +56,5 @@ summarize() {
         echo "== suites: $(count_results ok) ok, $(count_results RETRIED) retried," \
             "$(count_results SKIPPED) skipped, $(count_results FAILED) failed, in $SECONDS s"
     fi
-    (($(count_results FAILED) == 0))
+    (($(count_results FAILED) + $(count_results SKIPPED) == 0))
 }

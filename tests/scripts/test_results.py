@@ -12,7 +12,7 @@ ROOT = Path(__file__).resolve().parents[2]
 SLOW_ONCE = '[[ -e $MARK ]] || { touch "$MARK"; return 124; }'
 
 
-def summary(body, attempts=1, start_by=""):
+def summary(body, attempts=1):
     """Runs one suite with this body. Returns the exit code and the last two lines."""
     script = f"""
         set -euo pipefail
@@ -23,24 +23,17 @@ def summary(body, attempts=1, start_by=""):
         summarize
     """
     with tempfile.TemporaryDirectory() as directory:
-        environment = {"PATH": os.environ["PATH"], "MARK": f"{directory}/mark", "BESSEMER_START_BY": start_by}
+        environment = {"PATH": os.environ["PATH"], "MARK": f"{directory}/mark"}
         result = subprocess.run(["bash", "-c", script], cwd=ROOT, env=environment, capture_output=True, text=True)
     return result.returncode, "\n".join(result.stdout.splitlines()[-2:])
 
 
 class Summary(unittest.TestCase):
-    def test_suite_after_the_deadline_is_skipped(self):
-        self.assertRegex(summary("false", start_by="1")[1], r"^SKIPPED +example.*time.*\n.* 0 ok")
-        self.assertRegex(summary("false", start_by="9999999999")[1], r"^FAILED +example")
-
-    def test_timeout_after_the_deadline_fails_without_a_retry(self):
-        self.assertRegex(summary(f"BESSEMER_START_BY=1; {SLOW_ONCE}", attempts=2)[1], r"^FAILED +example")
-
     def test_each_result_is_counted_as_such(self):
         for body, attempts, code, pattern in (
             ("true", 2, 0, r"^ok +example.*\n.* 1 ok, 0 retried, 0 skipped, 0 failed"),
             (SLOW_ONCE, 2, 0, r"^RETRIED +example.*timed out\n.* 0 ok, 1 retried, 0 skipped, 0 failed"),
-            ("skip 'no peer'", 1, 0, r"^SKIPPED +example.*no peer\n.* 0 ok, 0 retried, 1 skipped, 0 failed"),
+            ("skip 'no peer'", 1, 1, r"^SKIPPED +example.*no peer\n.* 0 ok, 0 retried, 1 skipped, 0 failed"),
             (SLOW_ONCE, 1, 1, r"^FAILED +example.*\n.* 0 ok, 0 retried, 0 skipped, 1 failed"),
             ("skip 'no peer'; false", 2, 1, r"^FAILED +example.*\n.* 0 ok, 0 retried, 0 skipped, 1 failed"),
         ):
