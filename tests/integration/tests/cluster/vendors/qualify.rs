@@ -293,3 +293,11 @@ async fn archive_has_every_request_and_no_planted_identifier() {
     assert_eq!(archive.requests.len(), server.bmc.service().requests.len() - received);
     assert!(archive.requests.iter().all(|it| it["elapsed_ms"].is_u64()));
 }
+
+#[test]
+fn archive_of_0_3_opens() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../compat/frozen/37c133d1/qualify.tar.gz");
+    let archive = Archive::open(file.as_ref()).unwrap();
+    assert!(!archive.requests.is_empty());
+    assert!(Recorded::new(archive.tree).system.starts_with("/redfish/v1/Systems/"));
+}
