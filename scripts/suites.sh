@@ -2,110 +2,144 @@
 # The table of test suites, for scripts/test. Source this file from the root of the repository.
 
 suites=()
-declare -A suite_group suite_needs suite_summary suite_command
+declare -A suite_tier suite_needs suite_summary suite_command
 
-# suite NAME GROUP NEEDS SUMMARY COMMAND
-#   GROUP  default: scripts/test runs it; ci: CI also runs it; slow: CI runs two of these;
-#          release, daily: only on request
+# suite NAME TIER NEEDS SUMMARY COMMAND
+#   TIER   default: scripts/test runs it; gate: .ci/run also runs it; full-N: a shard of the rest;
+#          part: a name for tests that other suites already run
 #   NEEDS  `programs` if scripts/test must build them and install the test tools, or else `nothing`
 # shellcheck disable=SC2034 # scripts/test reads the table.
 suite() {
     suites+=("$1")
-    suite_group[$1]=$2
+    suite_tier[$1]=$2
     suite_needs[$1]=$3
     suite_summary[$1]=$4
     suite_command[$1]=$5
 }
 
-suite quick daily nothing "the part of \`rust\` that needs no cluster and no other program" "scripts/rust-tests quick"
-
-suite rust default nothing "unit tests, and integration tests on real processes" "scripts/rust-tests default"
-suite compat default programs "data and interfaces of the releases" "python3 -m unittest discover -s tests/compat"
-suite scripts default nothing "the test scripts themselves" "python3 -m unittest discover -s tests/scripts"
+suite rust default nothing "the fast Rust tests, and deployments whose processes are killed" "scripts/rust-tests default"
+suite scripts default nothing "the test scripts themselves" "scripts/python-tests tests/scripts"
 suite reference default programs "the reference pages are current" "scripts/generate-reference --check"
 
-suite rust-long ci nothing "the other Rust tests: outside peers, long faults, the simulation" "scripts/rust-tests long"
-suite vendors ci nothing "every BMC operation on recordings of real BMCs" "scripts/rust-tests vendors -E 'not test(qualify)'"
-suite behaviour ci programs "the examples, exit codes and deployments of the releases" tests/compat/behaviour/run
-suite rustfmt ci nothing "formatting" "cargo fmt --all --check"
-suite lint ci nothing "ruff, mypy, shellcheck, cargo-deny and cargo-machete" scripts/lint
-suite clippy ci nothing "Rust lints" "cargo clippy --workspace --all-targets --test vm --locked --quiet -- -D warnings"
-suite freeze ci programs "a trial freeze of the working tree" "tests/compat/freeze.py \"\$BESSEMER_BIN\" --trial"
-suite tempest ci programs "Ironic's own API tests" tests/ironic/run-tempest
-suite model ci programs "orders in a changing world: regressions and fixed seeds" tests/model/run
-suite secrets ci programs "planted secrets in every response, page, log and bundle" tests/secrets/run
-suite failures ci programs "broken deployments name their causes; logs, consoles by SSH, BMC restarts" tests/failures/run
-suite s3 ci programs "images from a real S3 server, and backups to it" tests/s3/run
-suite oidc ci programs "sign-in, tokens and roles with a real OpenID Connect provider" tests/oidc/run
-suite sdk ci programs "the Python SDK, its example controller, and Go stubs" tests/sdk/run
-suite deploy ci programs "virtual machine: enroll, inspect, clean, deploy" "tests/e2e-vm/run deploy"
-suite old-raid ci programs "virtual machine: a tenant's software RAID" "tests/used-servers/run foreign-arrays"
+suite rust-gate gate nothing "Rust tests on real clusters, and slower unit tests" "scripts/rust-tests gate"
+suite compat gate programs "data and interfaces of the releases" "scripts/python-tests tests/compat"
+suite behaviour gate programs "the examples, exit codes and deployments of the releases" tests/compat/behaviour/run
+suite rustfmt gate nothing "formatting" "cargo fmt --all --check"
+suite lint gate nothing "ruff, mypy, shellcheck, cargo-deny and cargo-machete" scripts/lint
+# With a directory of its own, clippy does not hold the build lock of other suites.
+suite clippy gate nothing "Rust lints" "cargo clippy --target-dir \"\${CARGO_TARGET_DIR:-target}/clippy\" --workspace --all-targets --test vm --locked --quiet -- -D warnings"
+suite deploy gate programs "virtual machine: enroll, inspect, clean, deploy" "tests/e2e-vm/run deploy"
 
-suite firmware slow programs "virtual machine: the deploy ISO by BIOS and UEFI" "tests/e2e-vm/run firmware"
-suite bios slow programs "virtual machine: an MBR image" "tests/e2e-vm/run bios"
-suite takeover slow programs "virtual machine: a conductor dies during the write" "tests/e2e-vm/run takeover"
-suite ipxe slow programs "virtual machine: network boot" "tests/e2e-vm/run ipxe"
-suite no-dhcp slow programs "virtual machine: a network without DHCP" "tests/e2e-vm/run no-dhcp"
-suite raid slow programs "virtual machine: software RAID and erasure" "tests/e2e-vm/run raid"
-suite ephemeral slow programs "virtual machine: a system in memory" "tests/e2e-vm/run ephemeral"
-suite bootc slow programs "virtual machine: a bootable container" "tests/e2e-vm/run bootc"
-suite erasure slow programs "virtual machine: erasure of every medium, and the TPM" tests/erasure/run
-suite used-servers slow programs "virtual machines as untidy as second-hand servers" tests/used-servers/run
-suite qualify slow programs "\`qualify\`: consent, failures, interrupts, and the first guide" "tests/qualify/run consent failures interrupts guide"
-suite qualify-bmcs slow nothing "\`qualify\`: the levels read and boot on recordings of real BMCs" "scripts/rust-tests vendors qualify"
-suite qualify-vm slow programs "virtual machines: all levels of \`qualify\`" "tests/qualify/run secure-boot bios-by-network proxy-and-console large-sectors"
-suite browser slow programs "the dashboard in Chromium" tests/dashboard/run
-suite networks slow programs "tenant networks on Open vSwitch, with ironic-networking and Neutron" tests/networks/run
-suite mock-pilot slow programs "takeovers from a mock of Ironic that fails or changes midway" tests/import-takeover/run
-suite package slow programs "from the Debian package to SSH on a virtual machine" tests/first-hour/run
-suite upgrade slow programs "a rolling upgrade from the last release, under load" scripts/upgrade-test
+# Faults of the cluster.
+suite rust-long full-1 nothing "Rust tests with long faults, whole sites and the simulation" "scripts/rust-tests long"
+suite chaos full-1 programs "ten minutes of faults on real processes" scripts/chaos
 
-suite semver release nothing "the public API of the libraries, by cargo-semver-checks" scripts/semver-checks
-suite ramdisk release programs "the deploy ramdisk: Secure Boot, bonds, DHCPv6, newer kernels" tests/ramdisk/run
-suite playbooks release programs "virtual machine: Ironic's stock Ansible playbooks" tests/playbooks/run
-suite site release programs "hosts with systemd: growth, loss, upgrade and restore of a site" tests/site/run
-suite helm release programs "the Helm chart on a Kubernetes control plane" tests/helm/run
-suite compose release programs "the cluster in containers, with faults; needs Docker" "deploy/compose/build --debug && tests/compose/run"
-suite ironic release programs "the same client session against a real Ironic" tests/ironic/run
-suite keystone release programs "roles and projects of a real Keystone" tests/ironic/run-keystone
-suite glance release programs "images from a real Glance" tests/ironic/run-glance
-suite nova release programs "Nova's Ironic driver" tests/ironic/run-nova
-suite nova-vifs release programs "Nova's Ironic driver with a Neutron port, on Open vSwitch" "tests/networks/run nova"
-suite ansible release programs "the Ansible collection openstack.cloud" tests/ironic/run-ansible
-suite import release programs "import of a site from a real Ironic" tests/ironic/run-import
-suite pilot release programs "observation and takeover of a rack beside a real Ironic" tests/ironic/run-pilot
-suite bmc-requests release programs "the Redfish requests of a deployment, beside a real Ironic" tests/ironic/run-bmc-requests
-suite simulation release nothing "1,000 seeds of the simulation" scripts/simulate
-suite search release nothing "1,000 random command sequences against a model of the machines" "scripts/simulate search"
-suite search-tenants release nothing "1,000 such sequences among several projects" "scripts/simulate search --tenants"
-suite same-core release nothing "the core against that of 93a28b3b, byte for byte" scripts/compare-core
-suite model-long release programs "orders in a changing world: 30 minutes of new seeds" "tests/model/run --minutes 30"
-suite chaos release programs "ten minutes of faults on real processes" scripts/chaos
-suite fuzz release nothing "the parsers of untrusted bytes, a minute each" scripts/fuzz
+# Releases.
+suite upgrade full-2 programs "a rolling upgrade from the last release, under load" scripts/upgrade-test
+suite freeze full-2 programs "a trial freeze of the working tree" "tests/compat/freeze.py \"\$BESSEMER_BIN\" --trial"
+suite semver full-2 nothing "the public API of the libraries, by cargo-semver-checks" scripts/semver-checks
+suite release-files full-2 programs "the files of a release, and the hosted workflows" tests/release/run
+suite package full-2 programs "from the Debian package to SSH on a virtual machine" tests/first-hour/run
+
+# The core.
+suite simulation full-3 nothing "1,000 seeds of the simulation" scripts/simulate
+suite search full-3 nothing "1,000 random command sequences against a model of the machines" "scripts/simulate search"
+suite search-tenants full-3 nothing "1,000 such sequences among several projects" "scripts/simulate search --tenants"
+suite same-core full-3 nothing "the core against that of the last release, byte for byte" scripts/compare-core
+
+# Orders, clients and access.
+suite model full-4 programs "orders in a changing world: regressions and fixed seeds" tests/model/run
+suite failures full-4 programs "broken deployments name their causes; logs, consoles by SSH, BMC restarts" tests/failures/run
+suite secrets full-4 programs "planted secrets in every response, page, log and bundle" tests/secrets/run
+suite sdk full-4 programs "the Python SDK, its example controller, and Go stubs" tests/sdk/run
+suite s3 full-4 programs "images from a real S3 server, and backups to it" tests/s3/run
+suite oidc full-4 programs "sign-in, tokens and roles with a real OpenID Connect provider" tests/oidc/run
+suite browser full-4 programs "the dashboard in Chromium" tests/dashboard/run
+
+# New sequences of orders.
+suite model-long full-5 programs "orders in a changing world: 30 minutes of new seeds" "tests/model/run --minutes 30"
+
+# Deploy interfaces and images.
+suite rust-peers full-6 nothing "Rust tests with Ironic's client and agent, Ansible, podman and other peers" "scripts/rust-tests peers"
+suite fuzz full-6 nothing "the parsers of untrusted bytes, a minute each" scripts/fuzz
+
+# BMCs. Needs $BESSEMER_BMC_TREES.
+suite vendors full-7 nothing "every BMC operation on recordings of real BMCs" "scripts/rust-tests vendors -E 'not test(qualify)'"
+suite qualify-bmcs full-7 nothing "\`qualify\`: the levels read and boot on recordings of real BMCs" "scripts/rust-tests vendors qualify"
+suite qualify full-7 programs "\`qualify\`: consent, failures, interrupts, and the first guide" "tests/qualify/run consent failures interrupts guide"
+suite qualify-vm full-7 programs "virtual machines: all levels of \`qualify\`" "tests/qualify/run secure-boot bios-by-network proxy-and-console large-sectors"
+suite bmc-requests full-7 programs "the Redfish requests of a deployment, beside a real Ironic" tests/ironic/run-bmc-requests
+
+# Booting.
+suite vms full-8 programs "virtual machines: the scenarios of the tier \`part\`, with one ramdisk" "tests/e2e-vm/run --skip deploy"
+suite ramdisk full-8 programs "the deploy ramdisk: Secure Boot, bonds, DHCPv6, newer kernels" tests/ramdisk/run
+
+# Disks.
+suite erasure full-9 programs "virtual machine: erasure of every medium, and the TPM" tests/erasure/run
+suite used-servers full-9 programs "virtual machines as untidy as second-hand servers" tests/used-servers/run
+
+# Playbooks.
+suite playbooks full-10 programs "virtual machine: Ironic's stock Ansible playbooks" tests/playbooks/run
+suite ansible full-10 programs "the Ansible collection openstack.cloud" tests/ironic/run-ansible
+
+# OpenStack.
+suite tempest full-11 programs "Ironic's own API tests" tests/ironic/run-tempest
+suite ironic full-11 programs "the same client session against a real Ironic" tests/ironic/run
+suite keystone full-11 programs "roles and projects of a real Keystone" tests/ironic/run-keystone
+suite glance full-11 programs "images from a real Glance" tests/ironic/run-glance
+suite nova full-11 programs "Nova's Ironic driver" tests/ironic/run-nova
+suite import full-11 programs "import of a site from a real Ironic" tests/ironic/run-import
+suite pilot full-11 programs "observation and takeover of a rack beside a real Ironic" tests/ironic/run-pilot
+suite mock-pilot full-11 programs "takeovers from a mock of Ironic that fails or changes midway" tests/import-takeover/run
+
+# Tenant networks.
+suite networks full-12 programs "tenant networks on Open vSwitch, with ironic-networking and Neutron" tests/networks/run
+suite nova-vifs full-12 programs "Nova's Ironic driver with a Neutron port, on Open vSwitch" "tests/networks/run nova"
+
+# Running a site.
+suite site-growth full-13 programs "hosts with systemd: growth, maintenance and faults of a site" "tests/site/run guide alerts day-two maintenance faults"
+
+# Recovering a site.
+suite site-recovery full-14 programs "hosts with systemd: loss, upgrade and restore of a site" "tests/site/run loss upgrade disaster returning-hosts"
+
+# Containers.
+suite helm full-15 programs "the Helm chart on a Kubernetes control plane" tests/helm/run
+suite compose full-15 programs "the cluster in containers, with faults; needs Docker" "deploy/compose/build --debug && tests/compose/run"
+
+suite quick part nothing "the part of \`rust\` that needs no cluster and no other program" "scripts/rust-tests quick"
+suite firmware part programs "virtual machine: the deploy ISO by BIOS and UEFI" "tests/e2e-vm/run firmware"
+suite bios part programs "virtual machine: an MBR image" "tests/e2e-vm/run bios"
+suite takeover part programs "virtual machine: a conductor dies during the write" "tests/e2e-vm/run takeover"
+suite ipxe part programs "virtual machine: network boot" "tests/e2e-vm/run ipxe"
+suite no-dhcp part programs "virtual machine: a network without DHCP" "tests/e2e-vm/run no-dhcp"
+suite raid part programs "virtual machine: software RAID and erasure" "tests/e2e-vm/run raid"
+suite ephemeral part programs "virtual machine: a system in memory" "tests/e2e-vm/run ephemeral"
+suite bootc part programs "virtual machine: a bootable container" "tests/e2e-vm/run bootc"
+suite old-raid part programs "virtual machine: a tenant's software RAID" "tests/used-servers/run foreign-arrays"
+suite site part programs "hosts with systemd: growth, loss, upgrade and restore of a site" tests/site/run
 
 list_suites() {
     local name
-    printf '%-12s %-8s %s\n' SUITE GROUP TESTS
+    printf '%-15s %-8s %s\n' SUITE TIER TESTS
     for name in "${suites[@]}"; do
-        printf '%-12s %-8s %s\n' "$name" "${suite_group[$name]}" "${suite_summary[$name]}"
+        printf '%-15s %-8s %s\n' "$name" "${suite_tier[$name]}" "${suite_summary[$name]}"
     done
 }
 
-# suites_named NAME: prints the suite with that name, the suites of that group, or all.
+list_shards() {
+    printf '%s\n' "${suite_tier[@]}" | grep '^full-' | sort -uV
+}
+
+# suites_named NAME: prints the suite with that name, or the suites of that tier or shard.
 suites_named() {
     local name
     for name in "${suites[@]}"; do
-        if [[ $1 == all || $1 == "$name" || $1 == "${suite_group[$name]}" ]]; then
-            echo "$name"
-        fi
+        case $1:${suite_tier[$name]} in
+            "$name":* | "$1:$1" | gate:default | full:full-*) echo "$name" ;;
+            all:default | all:gate | all:full-*) echo "$name" ;;
+            # The names of the groups up to 0.3.0.
+            ci:gate | slow:full-* | release:full-*) echo "$name" ;;
+            daily:part) [[ $name != quick ]] || echo "$name" ;;
+        esac
     done
-}
-
-# pick_two HASH NAME...: prints two different names, chosen by a commit's hash.
-pick_two() {
-    local names=("${@:2}")
-    local count=${#names[@]}
-    local first=$((16#${1:0:6} % count))
-    local second=$(((first + 1 + 16#${1:6:6} % (count - 1)) % count))
-    printf '%s\n' "${names[first]}" "${names[second]}"
 }

@@ -14,7 +14,7 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  # The gate includes this tier, but reports later and builds with another profile.
+  # The gate includes this tier, but reports later.
   default:
     uses: ./.github/workflows/debian.yml
     with:

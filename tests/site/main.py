@@ -17,6 +17,7 @@ from lab import Inputs, Lab
 from scenarios import day_two, disaster, faults, loss, maintenance, old_site, returning_hosts
 from testbed.cluster import BIN
 
+# scripts/suites.sh assigns each scenario to a shard.
 WITH_HOSTS = {
     "day-two": day_two.run,
     "maintenance": maintenance.run,

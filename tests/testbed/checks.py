@@ -1,6 +1,5 @@
 """Assertions and polling."""
 
-import os
 import time
 import traceback
 from collections.abc import Callable, Sequence
@@ -43,10 +42,3 @@ def run_checks(checks: Sequence[Callable[[T], None]], fixture: T) -> None:
             failed.append(each.__name__)
         print(f"{each.__name__}: {'FAILED' if each.__name__ in failed else 'ok'}", flush=True)
     check(not failed, f"failed: {', '.join(failed)}")
-
-
-def skip(reason: str) -> None:
-    """Reports a part of the suite that cannot run. `scripts/test` then counts the suite as skipped."""
-    print(f"NOT RUN: {reason}")
-    with open(os.environ.get("BESSEMER_SKIPS", os.devnull), "a") as file:
-        print(reason, file=file)
