@@ -1,6 +1,9 @@
 //! Reads the output of `ansible-playbook`: the current task, the error, and the node's counts.
 
 use bessemer_image::permit::masked;
+use bessemer_wire::mask::MASK;
+use bessemer_wire::plugin_secrets;
+use serde_json::Value;
 
 /// The longest line that is repeated in an error.
 const SHOWN_CHARACTERS_MAX: usize = 400;
@@ -8,6 +11,7 @@ const SHOWN_CHARACTERS_MAX: usize = 400;
 #[derive(Debug, Default)]
 pub(super) struct Output {
     host: String,
+    secrets: Vec<String>,
     task: String,
     /// The failed task and its message; empty if there is none.
     pub(super) error: String,
@@ -22,6 +26,16 @@ impl Output {
         Self { host, ..Self::default() }
     }
 
+    /// Masks the secrets among these variables of the playbook.
+    pub(super) fn hiding(self, variables: &Value) -> Self {
+        Self { secrets: plugin_secrets::of_input(&variables.to_string()), ..self }
+    }
+
+    /// The text without secrets and signed URLs.
+    pub(super) fn masked(&self, text: &str) -> String {
+        self.secrets.iter().fold(masked(text), |text, secret| text.replace(secret, MASK))
+    }
+
     /// The tasks that succeeded on the host, apart from gathering facts.
     pub(super) fn tasks(&self) -> u32 {
         self.succeeded.saturating_sub(self.fact_gatherings)
@@ -29,7 +43,7 @@ impl Output {
 
     /// Returns the task, if the line starts one.
     pub(super) fn read_line(&mut self, line: &str) -> Option<&str> {
-        let line = masked(line);
+        let line = self.masked(line);
         tracing::info!(line, "playbook output");
         if let Some(rest) = line.strip_prefix("TASK [") {
             rest.rsplit_once(']').map_or(rest, |(task, _)| task).clone_into(&mut self.task);
@@ -68,6 +82,14 @@ impl std::fmt::Display for Output {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn error_has_no_secret_of_the_variables() {
+        let image = serde_json::json!({"token": "hunter2", "source": "debian"});
+        let mut output = Output::for_host("n1".to_owned()).hiding(&image);
+        output.read_line("fatal: [n1]: debian refuses hunter2");
+        assert!(output.error.ends_with("debian refuses ******"), "{}", output.error);
+    }
 
     #[test]
     fn the_failing_task_is_found_and_an_ignored_one_is_not() {

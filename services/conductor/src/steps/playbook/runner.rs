@@ -252,7 +252,8 @@ impl<'a> Run<'a> {
         command: Command,
     ) -> Result<Output, AttemptError> {
         let program = self.directory.config.ansible_playbook.display();
-        let mut output = Output::for_host(job.node.to_string());
+        let image = self.variables.get("image").unwrap_or(&Value::Null);
+        let mut output = Output::for_host(job.node.to_string()).hiding(image);
         let mut on_line = |line: &[u8]| {
             if let Some(task) = output.read_line(&String::from_utf8_lossy(line)) {
                 context.progress.note(
@@ -278,7 +279,11 @@ impl<'a> Run<'a> {
             Cut::Stopped | Cut::TimedOut => AttemptError::Transient(format!("{program} timed out")),
         })?;
         // After a failed task, the standard error has only warnings.
-        let cause = if output.error.is_empty() { errors.as_reason() } else { output.error.clone() };
+        let cause = if output.error.is_empty() {
+            output.masked(&errors.as_reason())
+        } else {
+            output.error.clone()
+        };
         let mut message = format!("{self} ended with {status}{cause}");
         match status.code() {
             Some(0) => return Ok(output),
