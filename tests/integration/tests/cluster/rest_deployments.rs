@@ -42,14 +42,20 @@ async fn start() -> (Cluster, Node) {
 #[tokio::test(flavor = "multi_thread")]
 async fn active_retries_a_rebuild_that_failed_before_it_wrote() {
     let (cluster, node) = start().await;
-    provision(&cluster, json!({"target": "active"}), "active").await;
+    let drive =
+        |name: &str| json!({"meta_data": {"hostname": name}, "user_data": "#cloud-config\n"});
+    provision(&cluster, json!({"target": "active", "configdrive": drive("first")}), "active").await;
     set(&cluster, "/instance_info/image_checksum", "0".repeat(64).into()).await;
-    provision(&cluster, json!({"target": "rebuild"}), "deploy failed").await;
+    provision(
+        &cluster,
+        json!({"target": "rebuild", "configdrive": drive("second")}),
+        "deploy failed",
+    )
+    .await;
     assert!(cluster.node("n").await.unwrap().status.unwrap().can_revert);
 
     set_image(&cluster).await;
-    let drive = json!({"meta_data": {"hostname": "second"}, "user_data": "#cloud-config\n"});
-    let request = json!({"target": "active", "configdrive": drive});
+    let request = json!({"target": "active"});
     provision(&cluster, request.clone(), "active").await;
     assert_holds_image(&cluster, &node);
     crate::deploy::assert_config_drive(&cluster, &node, "second");

@@ -114,7 +114,8 @@ impl Api {
         // Ironic's clients retry a failed rebuild with `active`. That replaces a system, so it is
         // a rebuild, but it reads the image's source again as any deployment does.
         let has_failed = node.provision.state == ProvisionState::DeployFailed;
-        if is_rest && intent == Intent::Deploy && has_failed && state.can_revert(node) {
+        let is_retry = is_rest && intent == Intent::Deploy && has_failed && state.can_revert(node);
+        if is_retry {
             intent = Intent::Rebuild;
             terms.reset.insert(Part::Content);
         }
@@ -136,6 +137,12 @@ impl Api {
 
             let is_named = names_deletion(state, &given, is_rest);
             let mut checked = self.check_request(requester, state, purpose, given).await?;
+            // As in Ironic, the last config drive that was given stays: that of the failed rebuild.
+            if is_retry && checked.spec.config_drive.is_none() && checked.spec.uses_disks() {
+                let failed = node.deployment.as_ref();
+                checked.spec.config_drive = failed.and_then(|it| it.spec.config_drive.clone());
+                terms.reset.insert(Part::ConfigDrive);
+            }
             // A `deploy` that retries a failed rebuild finds the volumes of the earlier system.
             if rebuild.is_none() && node.deployment.is_some() {
                 let count = checked.spec.deploy_steps.len();
