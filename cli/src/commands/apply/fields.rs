@@ -58,6 +58,15 @@ pub(super) fn changed(wanted: &NodeSpec, named: &[String], current: &NodeSpec) -
             _ => {}
         }
     }
+    // The departure of a project clears `instance_info`, except for what the same update sets.
+    let departs =
+        |path: &str, project: &str| !project.is_empty() && paths.iter().any(|it| it == path);
+    if departs("spec.owner", &current.owner) || departs("spec.lessee", &current.lessee) {
+        let given = wanted.instance_info.iter().flat_map(|info| info.fields.keys());
+        paths.extend(given.map(|key| format!("spec.instance_info.{key}")));
+        paths.sort_unstable();
+        paths.dedup();
+    }
     // A new BMC gets the manifest's secrets, not the previous BMC's.
     if paths.iter().any(|path| DESTINATION.contains(&path.as_str())) {
         let secrets = masked(current.driver_info.as_ref()).fields;
@@ -159,6 +168,22 @@ pub(super) fn changed_parts(
 mod tests {
     use super::*;
     use crate::output::from_json;
+
+    #[test]
+    fn changed_repeats_instance_info_for_a_new_owner() {
+        let image = prost_types::Value { kind: Some(Kind::StringValue("debian".to_owned())) };
+        let info = Struct { fields: [("image_source".to_owned(), image)].into() };
+        let of = |owner: &str| NodeSpec {
+            owner: owner.to_owned(),
+            instance_info: Some(info.clone()),
+            ..NodeSpec::default()
+        };
+        assert_eq!(changed(&of("blue"), &[], &of("")), ["spec.owner"]);
+        assert_eq!(
+            changed(&of("blue"), &[], &of("red")),
+            ["spec.instance_info.image_source", "spec.owner"]
+        );
+    }
 
     #[test]
     fn changed_parts_names_removed_meta_data_and_ignores_a_kept_drive() {
