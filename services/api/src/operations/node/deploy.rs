@@ -111,11 +111,9 @@ impl Api {
         project::check_own_deployment(project, state, node)?;
         let mut given = request.deployment;
         let is_rest = requester.expects_ironic;
-        // Ironic's clients retry a failed rebuild with `active`. That replaces a system, so it is
-        // a rebuild, but it reads the image's source again as any deployment does.
-        let has_failed = node.provision.state == ProvisionState::DeployFailed;
-        let is_retry = is_rest && intent == Intent::Deploy && has_failed && state.can_revert(node);
+        let is_retry = is_rest && retries_rebuild(state, node, intent);
         if is_retry {
+            // It replaces a system, but reads the image's source again as any deployment does.
             intent = Intent::Rebuild;
             terms.reset.insert(Part::Content);
         }
@@ -137,11 +135,8 @@ impl Api {
 
             let is_named = names_deletion(state, &given, is_rest);
             let mut checked = self.check_request(requester, state, purpose, given).await?;
-            // As in Ironic, the last config drive that was given stays: that of the failed rebuild.
-            if is_retry && checked.spec.config_drive.is_none() && checked.spec.uses_disks() {
-                let failed = node.deployment.as_ref();
-                checked.spec.config_drive = failed.and_then(|it| it.spec.config_drive.clone());
-                terms.reset.insert(Part::ConfigDrive);
+            if is_retry {
+                keep_last_config_drive(node, &mut checked.spec, terms);
             }
             // A `deploy` that retries a failed rebuild finds the volumes of the earlier system.
             if rebuild.is_none() && node.deployment.is_some() {
@@ -183,13 +178,7 @@ impl Api {
             let trial = self.with_terms(state, body.clone(), terms.clone());
             trial.is_ok_and(|it| state.check(&Caller::once(String::new()).command(it)).is_ok())
         };
-        let destination = image.as_ref().map(|_| {
-            let mut terms = terms.clone();
-            terms.expected = None;
-            let trial = Caller::once(String::new())
-                .command(body.clone().with_terms(terms, state.feature_level()));
-            preview(state, &trial).map_or(Destination::Inventory, |it| it.destination)
-        });
+        let destination = image.as_ref().map(|_| destination(state, &body, terms));
         if !requester.expects_ironic
             && let Err(problem) =
                 self.preflight_for(state, node, &spec, image.as_ref().zip(destination.as_ref()))
@@ -199,6 +188,30 @@ impl Api {
         }
         Ok(body)
     }
+}
+
+/// Whether this is the `active` with which Ironic's clients retry a rebuild that has not written.
+fn retries_rebuild(state: &State, node: &Node, intent: Intent) -> bool {
+    intent == Intent::Deploy
+        && node.provision.state == ProvisionState::DeployFailed
+        && state.can_revert(node)
+}
+
+/// Gives a retry without a config drive that of the failed rebuild, and not the previous system's.
+fn keep_last_config_drive(node: &Node, spec: &mut DeploymentSpec, terms: &mut Terms) {
+    if spec.config_drive.is_none() && spec.uses_disks() {
+        spec.config_drive = node.deployment.as_ref().and_then(|it| it.spec.config_drive.clone());
+        terms.reset.insert(Part::ConfigDrive);
+    }
+}
+
+/// The place to which the order would write its image.
+fn destination(state: &State, body: &CommandBody, terms: &Terms) -> Destination {
+    let mut terms = terms.clone();
+    terms.expected = None;
+    let trial =
+        Caller::once(String::new()).command(body.clone().with_terms(terms, state.feature_level()));
+    preview(state, &trial).map_or(Destination::Inventory, |it| it.destination)
 }
 
 fn command(
