@@ -9,6 +9,7 @@ mod event;
 mod evolve;
 
 mod indexes;
+mod legacy;
 mod operations;
 pub mod outcome;
 mod record;

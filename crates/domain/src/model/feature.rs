@@ -121,6 +121,9 @@ impl FeatureLevel {
     /// From this level, a project's oldest failed allocation makes room for a new one.
     pub(crate) const DROPS_FAILED_ALLOCATIONS: Self = Self(8);
 
+    /// From this level, a node remembers its system's disk, and counts its missing disks.
+    pub const COUNTS_DISKS: Self = Self(8);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

@@ -65,7 +65,7 @@ pub fn compare(state: &State, node: &Node, request: Request<'_>) -> Option<Compa
             .image_for(state.feature_level(), node, wanted)
             .zip(running.image.as_ref());
         let is_same = images.map(|(wanted, running)| wanted.has_same_content(running));
-        let listed = state.parts(node.id).system.source_checksum_of(node, running.id);
+        let listed = state.storage(node.id).source_checksum(node, running.id);
         note(CHECKSUM, is_same.or_else(|| same_checksum(request, running, listed)));
     }
     // An adoption need not describe more than the source.
@@ -124,9 +124,10 @@ fn same_hints(
     if wanted.root_device.is_empty() || wanted.root_device == running.root_device {
         return Some(true);
     }
-    let root = state.parts(node.id).system.system_disk(node, state.feature_level);
+    let storage = state.current_storage(node);
+    let root = storage.system.home().and_then(|it| it.disk());
     let hints = DiskHints::parse("", &wanted.root_device).ok();
-    let is_on_root = root.zip(hints).is_some_and(|((disk, _), hints)| hints.selects(&disk));
+    let is_on_root = root.zip(hints).is_some_and(|(disk, hints)| hints.selects(disk));
     (!is_on_root).then_some(false)
 }
 

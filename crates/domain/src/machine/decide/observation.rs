@@ -36,7 +36,7 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
             events.extend(warn(Topic::ConfigDrive, (!disks.is_empty()).then_some(message)));
         }
         Observation::SourceChecksum(checksum) => {
-            if parts.system.source_checksum.is_none() {
+            if state.source_checksum(node.id).is_none() {
                 events.push(Event::SourceResolved { checksum: checksum.clone() });
             }
         }
@@ -63,7 +63,7 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
         }
         Observation::UrlSecret { deployment, secret } => {
             let held = node.deployment.as_ref().map(|it| it.id);
-            if deployment.is_none_or(|id| held == Some(id) && !parts.system.url_secrets.has(id)) {
+            if deployment.is_none_or(|id| held == Some(id) && !state.url_secrets(node.id).has(id)) {
                 events.push(Event::UrlSecretChosen {
                     deployment: *deployment,
                     secret: secret.clone(),
@@ -145,11 +145,11 @@ fn surveyed(
 
 /// From level 7, a root disk that an agent finds again is recorded as it is described now.
 fn root_disk(state: &State, node: &Node, disk: &Disk) -> Option<Event> {
-    let system = &state.parts(node.id).system;
-    let is_new = system.root_disk.as_ref().is_none_or(|recorded| {
+    let storage = state.storage(node.id);
+    let is_new = storage.chosen_disk().is_none_or(|recorded| {
         recorded != disk && state.feature_level >= FeatureLevel::SURVEYS_DISKS
     });
-    let is_kept = system.root_disk.is_some() && system.keeps_root_disk;
+    let is_kept = storage.chosen_disk().is_some() && storage.written_disk(state, node).is_some();
     (is_new && node.deployment.is_some())
         .then(|| Event::RootDiskChosen { disk: Box::new(disk.clone()), is_kept })
 }

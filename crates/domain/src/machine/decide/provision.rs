@@ -537,7 +537,7 @@ fn revert(state: &State, command: &Command, node: &Node) -> Decision {
     };
     let mut events =
         vec![Event::DeploymentReverted {}, moved(node.provision.state, Trigger::Revert, Active)];
-    if let Some(stopped) = state.parts(node.id).stopped_deployment() {
+    if let Some(stopped) = state.storage(node.id).stopped_deployment() {
         refuse_in_maintenance(node, Verb::Abort)?;
         events.push(moved(Active, Trigger::Verb(Verb::Service), Servicing));
         events.push(started(Plan::abort_service(command.id, stopped.spec.deploy_interface)));

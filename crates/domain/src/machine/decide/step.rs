@@ -359,7 +359,7 @@ impl CurrentStep<'_> {
     fn other_disks(&self, result: &StepResult) -> Option<Vec<Event>> {
         let StepResult::Agent(inventory) = result else { return None };
         // The conductor has compared a survey with the fates of the preview.
-        if self.site.parts(self.node.id).disks.previewed.is_some()
+        if self.site.previewed_disks(self.node.id).is_some()
             && self.site.survey(self.node.id).is_some()
         {
             return None;

@@ -5,10 +5,9 @@ use super::guards::known;
 use super::level_6_preview;
 use crate::machine::rules::expectation;
 use crate::machine::{Event, State, Subject};
-use crate::model::node::{DeployInterface, Deployment, Disk, DiskHints, ImageDownloadSource, Node};
+use crate::model::node::{DeployInterface, Deployment, ImageDownloadSource, Node};
 use crate::model::order::{Content, Terms};
-use crate::model::survey::identity::{Recognized, recognize};
-use crate::model::{FeatureLevel, Invalid, Topic};
+use crate::model::{Invalid, Topic};
 
 /// Refuses an order whose node does not have the allocation that its terms ask for.
 pub(super) fn check_allocation(
@@ -63,14 +62,7 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
                 let event = Event::WarningChanged { topic: Topic::Handover, message };
                 added.push((subject.clone(), event));
             }
-            // Inherited hints are no request for another disk.
-            let basis = state.rebuild_basis(node, true).filter(|it| {
-                state.feature_level >= FeatureLevel::RECORDS_SYSTEMS
-                    && it.spec.root_device == deployment.spec.root_device
-            });
-            if let Some((disk, old)) = system_disk(state, node)
-                && let Some(disk) = terms.kept_disk(disk, basis.unwrap_or(old), deployment)?
-            {
+            if let Some(disk) = state.storage(id).kept_disk(state, node, terms, deployment)? {
                 added.push((
                     subject.clone(),
                     Event::RootDiskChosen { disk: Box::new(disk), is_kept: true },
@@ -80,32 +72,6 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
     }
     events.extend(added);
     Ok(events)
-}
-
-/// The disk that holds the node's system, and the deployment that put it there. From level 7, the
-/// disk is described as in the last inventory, because new hints are written for that.
-fn system_disk<'a>(state: &'a State, node: &'a Node) -> Option<(Disk, &'a Deployment)> {
-    let (disk, old) = state.parts(node.id).system.system_disk(node, state.feature_level)?;
-    if state.feature_level < FeatureLevel::SURVEYS_DISKS {
-        return Some((disk, old));
-    }
-    // Version 0.2.0 may have recorded another disk than the one that the hints identify.
-    let hints =
-        DiskHints::parse("", &old.spec.root_device).ok().filter(DiskHints::identify_one_disk);
-    let hinted: Vec<_> = node
-        .disks()
-        .iter()
-        .filter(|it| hints.as_ref().is_some_and(|hints| hints.selects(it)))
-        .collect();
-    let is_by_id = !old.spec.root_device.contains_key("by_path");
-    let is_by_python_agent = old.write.as_ref().is_some_and(|it| it.agent_peak_rss_bytes == 0);
-    if let ([hinted], true) = (&hinted[..], is_by_id && is_by_python_agent) {
-        return Some((Disk::clone(hinted), old));
-    }
-    match recognize(&disk, &state.known_disks(node), node.disks()) {
-        Recognized::At(index) => Some((node.disks()[index].clone(), old)),
-        Recognized::AnyOf(_) | Recognized::Missing => Some((disk, old)),
-    }
 }
 
 /// The content that the first node of a rollout resolves applies to all of its nodes.

@@ -5,7 +5,8 @@ mod rollout;
 
 use std::sync::Arc;
 
-use crate::machine::record::{NodeChange, NodeRecord};
+use crate::machine::legacy;
+use crate::machine::record::{NodeChange, NodeRecord, is_legacy};
 use crate::machine::{Event, EventRecord, Restored, SealedEvent, State, Subject, Tip};
 use crate::model::allocation::Allocation;
 use crate::model::conductor::{Conductor, Registration};
@@ -130,6 +131,12 @@ impl State {
                     self.records[&id].assume_agent_was_booted();
                 }
             }
+            if is_legacy(self.feature_level) && !is_legacy(*to) {
+                let converted = self.nodes().map(|it| (it.id, legacy::convert(self, it)));
+                for (id, storage) in converted.collect::<Vec<_>>() {
+                    self.records[&id].replace_storage(storage);
+                }
+            }
             self.feature_level = *to;
         }
         if let Event::CleaningConfigured { policy } = &record.event {
@@ -140,7 +147,7 @@ impl State {
             if self.feature_level >= FeatureLevel::BINDS_ORDERS {
                 let ids: Vec<_> = self.records.keys().copied().collect();
                 for id in ids {
-                    self.records[&id].mark_restored();
+                    self.records[&id].mark_restored(self.feature_level);
                 }
                 // The hosts may have newer credentials, and a join token may have been used since.
                 let site = Arc::make_mut(&mut self.site);

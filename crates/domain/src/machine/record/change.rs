@@ -2,7 +2,7 @@
 
 use crate::machine::{Event, EventRecord};
 use crate::model::node::{
-    FirmwareStep, Node, PlanKind, PowerState, ProvisionState, Step, StepResult,
+    FirmwareStep, Node, Plan, PlanKind, PowerState, ProvisionState, Step, StepResult, Trigger,
 };
 use crate::model::progress::Checkpoint;
 use crate::model::{EventHash, FeatureLevel, Timestamp};
@@ -17,16 +17,16 @@ pub(crate) struct NodeChange<'a> {
 }
 
 impl<'a> NodeChange<'a> {
-    pub(super) const fn event(&self) -> &'a Event {
+    pub(crate) const fn event(&self) -> &'a Event {
         &self.record.event
     }
 
-    pub(super) const fn at(&self) -> Timestamp {
+    pub(crate) const fn at(&self) -> Timestamp {
         self.record.at
     }
 
     /// False only in a state that was built from some subjects' events, without the cluster's.
-    pub(super) fn is_known_at_its_level(&self) -> bool {
+    pub(crate) fn is_known_at_its_level(&self) -> bool {
         self.level >= FeatureLevel::BINDS_ORDERS
             || !matches!(
                 self.event(),
@@ -37,7 +37,7 @@ impl<'a> NodeChange<'a> {
     }
 
     /// The node's provision state once the event is folded.
-    pub(super) const fn state_after(&self, node: &Node) -> ProvisionState {
+    pub(crate) const fn state_after(&self, node: &Node) -> ProvisionState {
         match self.event() {
             Event::ProvisionStateChanged { to, .. } => *to,
             _ => node.provision.state,
@@ -45,7 +45,7 @@ impl<'a> NodeChange<'a> {
     }
 
     /// The step that the event starts or completes.
-    pub(super) fn step<'n>(&self, node: &'n Node) -> Option<&'n Step> {
+    pub(crate) fn step<'n>(&self, node: &'n Node) -> Option<&'n Step> {
         let (Event::StepStarted { index, .. } | Event::StepCompleted { index, .. }) = self.event()
         else {
             return None;
@@ -55,7 +55,7 @@ impl<'a> NodeChange<'a> {
 
     /// Whether the disks may change from this event on. An ISO that is booted only once is an
     /// installer.
-    pub(super) fn may_start_writing(&self, node: &Node) -> bool {
+    pub(crate) fn may_start_writing(&self, node: &Node) -> bool {
         if let Event::CheckpointReached { checkpoint } = self.event() {
             return checkpoint.name == Checkpoint::CHANGES_VOLUMES;
         }
@@ -72,7 +72,7 @@ impl<'a> NodeChange<'a> {
     }
 
     /// The result of the step that the event completes.
-    pub(super) fn result(&self) -> Option<&'a StepResult> {
+    pub(crate) fn result(&self) -> Option<&'a StepResult> {
         match self.event() {
             Event::StepCompleted { result, .. } => Some(result),
             _ => None,
@@ -80,7 +80,7 @@ impl<'a> NodeChange<'a> {
     }
 
     /// The power state that the event reports.
-    pub(super) fn power_state(&self) -> Option<PowerState> {
+    pub(crate) fn power_state(&self) -> Option<PowerState> {
         match (self.event(), self.result()) {
             (Event::PowerChanged { state, .. }, _) | (_, Some(StepResult::Power(state))) => {
                 Some(*state)
@@ -90,14 +90,51 @@ impl<'a> NodeChange<'a> {
         }
     }
 
-    /// Whether the disk chosen for the system no longer applies, or no longer exists.
-    pub(super) fn ends_root_disk(&self, node: &Node) -> bool {
+    /// Whether the machine's system may be stopped, or boot differently, from this event on.
+    pub(super) fn acts_on_machine(&self, node: &Node) -> bool {
+        let step = self.step(node);
+        match self.event() {
+            Event::SystemInterrupted {} | Event::AgentBound { .. } => true,
+            // Moves of ports and writing steps act without a request to the BMC.
+            Event::StepStarted { .. } => {
+                step.is_some_and(|it| it.network().is_some() || it.may_write())
+            }
+            _ => step.is_some_and(Step::touches_machine),
+        }
+    }
+
+    pub(super) fn completes_deployment(&self, node: &Node) -> bool {
+        let Event::ProvisionStateChanged { to, trigger, .. } = self.event() else { return false };
+        (*to, *trigger) == (ProvisionState::Active, Trigger::Done)
+            && node.plan.as_ref().is_some_and(|it| it.kind == PlanKind::Deploy)
+    }
+
+    /// Whether the event completes the last erase step of its plan.
+    pub(super) fn completes_erasure(&self, node: &Node) -> bool {
+        let Event::StepCompleted { index, .. } = self.event() else { return false };
+        node.plan.as_ref().and_then(Plan::last_erasure) == Some(*index)
+    }
+
+    /// Whether a step has changed the software arrays before a system is written.
+    pub(super) fn replaces_arrays(&self, node: &Node) -> bool {
+        matches!(self.result(), Some(StepResult::Raid(arrays)) if *arrays != node.raid)
+            && !node.keeps_system_volume()
+    }
+
+    /// Whether the node gets another deployment, or loses the one that it has.
+    pub(super) const fn replaces_deployment(&self) -> bool {
         matches!(
             self.event(),
             Event::DeploymentRequested { .. }
                 | Event::DeploymentCleared {}
                 | Event::StagingEnded { .. }
-        ) || self.result().is_some_and(|result| replaces_volumes(node, result))
+        )
+    }
+
+    /// Whether the disk chosen for the system no longer applies, or no longer exists.
+    pub(crate) fn ends_root_disk(&self, node: &Node) -> bool {
+        self.replaces_deployment()
+            || self.result().is_some_and(|result| replaces_volumes(node, result))
     }
 }
 

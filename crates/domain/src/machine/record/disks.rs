@@ -4,13 +4,10 @@ use std::sync::Arc;
 
 use super::NodeChange;
 use crate::machine::Event;
-use crate::model::FeatureLevel;
 use crate::model::disks::{Hints, has_operator, selected};
-use crate::model::node::{
-    Disk, DiskHints, DiskPolicy, Node, NodeSpec, ProvisionState, Step, StepResult, Volumes,
-};
-use crate::model::survey::identity::is_volume;
-use crate::model::survey::{PreviewedDisks, Survey};
+use crate::model::node::{Disk, DiskHints, DiskPolicy, Node, NodeSpec, ProvisionState, StepResult};
+use crate::model::progress::Checkpoint;
+use crate::model::survey::{PreviewedDisks, Source, Survey};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Disks {
@@ -19,12 +16,10 @@ pub(crate) struct Disks {
     pub(crate) protected: Vec<(Hints, Disk)>,
     /// Whether the running order came with a preview, whose disks no agent has confirmed yet.
     pub(crate) await_confirmation: bool,
-    /// The last survey, from feature level 7.
+    /// The last survey.
     pub(crate) survey: Option<Arc<Survey>>,
     /// The disks of earlier surveys that it lacks.
     pub(crate) missing: Vec<Disk>,
-    /// After a change of volumes and until the next survey, the disks that it has not affected.
-    pub(crate) unaffected: Option<Arc<Survey>>,
     /// The fates to which the running order is held.
     pub(crate) previewed: Option<Box<PreviewedDisks>>,
 }
@@ -35,17 +30,20 @@ impl Disks {
             Event::InventoryRecorded { inventory } => {
                 node.inventory = Some(inventory.clone());
                 self.await_confirmation = false;
-                self.unaffected = None;
-                self.identify_protected(&node.spec, node, change.level);
+                self.identify_protected(&node.spec, node);
             }
-            Event::NodeUpdated { spec, .. } => self.identify_protected(spec, node, change.level),
-            Event::PlanStarted { .. } => self.identify_protected(&node.spec, node, change.level),
+            Event::NodeUpdated { spec, .. } => self.identify_protected(spec, node),
+            Event::PlanStarted { .. } => self.identify_protected(&node.spec, node),
             Event::PreviewConfirmed { .. } => self.await_confirmation = !node.disks().is_empty(),
             Event::DisksSurveyed { survey, missing, .. } => {
                 self.survey = Some(Arc::clone(survey));
                 self.missing.clone_from(missing);
-                self.unaffected = None;
-                self.identify_protected(&node.spec, node, change.level);
+                self.identify_protected(&node.spec, node);
+            }
+            Event::CheckpointReached { checkpoint }
+                if checkpoint.name == Checkpoint::CHANGES_VOLUMES =>
+            {
+                self.survey.iter_mut().for_each(|it| Arc::make_mut(it).is_outdated = true);
             }
             Event::DisksPreviewed { previewed } => self.previewed = Some(previewed.clone()),
             _ => {}
@@ -57,11 +55,10 @@ impl Disks {
                 self.previewed = None;
             }
             Some(StepResult::Volumes(result)) => {
-                fold_volumes(node, result, change.level);
+                node.machine.volumes.clone_from(&result.volumes);
                 if result.has_changed {
-                    let unaffected = self.survey.take().filter(|it| it.is_outdated);
-                    self.missing.retain(|disk| unaffected.is_some() || !is_volume(disk));
-                    self.unaffected = unaffected.filter(|it| !it.disks.is_empty());
+                    node.inventory.iter_mut().for_each(|it| it.disks.clear());
+                    node.raid.clear();
                     self.previewed = None;
                 }
             }
@@ -74,15 +71,15 @@ impl Disks {
         self.previewed.take_if(|_| !state.is_transient() && !continues);
     }
 
-    /// The disks to which the running RAID step has reduced the survey.
-    pub(super) fn reported_as_unaffected(&self) -> Option<Vec<Disk>> {
-        self.survey.as_ref().filter(|it| it.is_outdated).map(|it| it.plain_disks())
+    /// The last survey, unless the volumes have changed since. ironic-python-agent reports no disks
+    /// that could replace an outdated one.
+    pub(super) fn valid_survey(&self) -> Option<&Survey> {
+        self.survey.as_deref().filter(|it| !it.is_outdated || it.source == Source::PythonAgent)
     }
 
-    fn identify_protected(&mut self, spec: &NodeSpec, node: &Node, level: FeatureLevel) {
+    fn identify_protected(&mut self, spec: &NodeSpec, node: &Node) {
         let Ok(policy) = DiskPolicy::of(spec) else { return };
-        let disks =
-            self.survey.as_ref().map_or_else(|| node.disks().to_vec(), |it| it.plain_disks());
+        let disks = self.valid_survey().map_or_else(|| node.disks().to_vec(), Survey::plain_disks);
         self.protected.retain(|(entry, _)| policy.skip.contains(entry));
         for entry in policy.skip {
             let is_position = !place(&entry, &Disk::default()).is_empty()
@@ -90,9 +87,9 @@ impl Disks {
             let mut found = if is_position { selected(&entry, &disks) } else { Vec::new() };
             let bound = self.protected.iter().filter(|(known, _)| *known == entry);
             let places: Vec<_> = bound.map(|(_, disk)| place(&entry, disk)).collect();
-            if has_operator(&entry) && level >= FeatureLevel::SURVEYS_DISKS {
+            if has_operator(&entry) {
                 found.retain(|disk| !places.contains(&place(&entry, disk)));
-            } else if has_operator(&entry) || found.len() > 1 || !places.is_empty() {
+            } else if found.len() > 1 || !places.is_empty() {
                 found.clear();
             }
             self.protected.extend(found.into_iter().map(|disk| (entry.clone(), disk.clone())));
@@ -101,26 +98,7 @@ impl Disks {
 }
 
 /// The disk's values for those hints of the entry that name a position.
-fn place(entry: &Hints, disk: &Disk) -> Vec<String> {
+pub(crate) fn place(entry: &Hints, disk: &Disk) -> Vec<String> {
     let all = [("name", &disk.name), ("hctl", &disk.hctl), ("by_path", &disk.by_path)];
     all.into_iter().filter(|(key, _)| entry.contains_key(*key)).map(|it| it.1.clone()).collect()
-}
-
-/// After a change of volumes the machine has other disks, which the next agent reports. If volumes
-/// are created before that, the step needs the protected disks.
-fn fold_volumes(node: &mut Node, result: &Volumes, level: FeatureLevel) {
-    node.machine.volumes.clone_from(&result.volumes);
-    let reach = if level >= FeatureLevel::SURVEYS_DISKS { usize::MAX } else { 1 };
-    let creates_next = node.current_step().is_some_and(|(plan, index, _)| {
-        plan.steps.iter().skip(index + 1).take(reach).any(|next| next.step == Step::CreateVolumes)
-    });
-    let mut remaining = Vec::new();
-    if creates_next && level >= FeatureLevel::BINDS_ORDERS {
-        let policy = DiskPolicy::of(&node.spec).unwrap_or_default();
-        remaining.extend(node.disks().iter().filter(|disk| policy.skips(disk)).cloned());
-    }
-    if let Some(inventory) = node.inventory.as_mut().filter(|_| result.has_changed) {
-        inventory.disks = remaining;
-        node.raid.clear();
-    }
 }

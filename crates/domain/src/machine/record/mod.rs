@@ -7,36 +7,40 @@
 
 mod agent;
 mod bmc;
+mod boot_settings;
 mod change;
-mod disks;
+pub(crate) mod deployment;
+pub(crate) mod disks;
 mod erasure;
 mod faults;
 mod firmware;
 mod hold;
 mod identity;
 mod inheritance;
-mod interruption;
 mod network;
 mod parts;
 mod power;
 mod source_rights;
+mod storage;
 mod stored;
-mod system;
+pub(crate) mod system;
 mod tenancy;
 mod warnings;
 mod work;
 
 use std::sync::Arc;
 
+use crate::machine::legacy;
 use crate::model::ids::{NodeId, NodeName};
 use crate::model::node::{Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState};
 use crate::model::{EventHash, FeatureLevel, Timestamp};
 
 pub(crate) use self::agent::AgentBoot;
+pub use self::boot_settings::BootSettings;
 pub(crate) use self::change::NodeChange;
 pub use self::hold::Hold;
-pub use self::interruption::BootSettings;
-pub(crate) use self::parts::Parts;
+pub(crate) use self::parts::{Parts, is_legacy};
+pub(crate) use self::storage::{DiskFacts, Storage, StorageRecord};
 pub use self::stored::StoredParts;
 pub(crate) use self::tenancy::keeps_drive;
 pub(crate) use self::work::StepProgress;
@@ -88,10 +92,12 @@ impl NodeRecord {
         node: Arc<Node>,
         parts: Option<StoredParts>,
         progress: Option<StepProgress>,
+        level: FeatureLevel,
     ) -> Self {
         let mut record = Self { node, parts: None };
         if parts.is_some() || progress.is_some() {
-            record.parts = Some(Arc::new(Parts::from_stored(parts.unwrap_or_default(), progress)));
+            record.parts =
+                Some(Arc::new(Parts::from_stored(parts.unwrap_or_default(), progress, level)));
         }
         record
     }
@@ -121,16 +127,23 @@ impl NodeRecord {
     }
 
     /// Holds the node after a restore, and marks what the machine may no longer have.
-    pub(crate) fn mark_restored(&mut self) {
+    pub(crate) fn mark_restored(&mut self, level: FeatureLevel) {
         let parts = Arc::make_mut(self.parts.get_or_insert_default());
         parts.released_view.take();
         parts.hold = Some(Hold::after_restore(&self.node, parts.hold.as_ref()));
-        parts.system.is_from_backup = self.node.deployment.is_some();
+        parts.storage_mut(level).mark_restored(&self.node);
         parts.erasure.mark_outdated();
-        // The plan may have run further than the backup shows.
-        let has_plan = self.node.current_step().is_some();
-        parts.interruption.iter_mut().for_each(|it| it.is_touched |= has_plan);
         parts.network.is_stale = self.node.spec.network_backend().is_some();
+    }
+
+    /// Replaces the record of the levels below 8 by its conversion.
+    pub(crate) fn replace_storage(&mut self, storage: Storage) {
+        if self.parts.is_some() || storage != Storage::default() {
+            let parts = Arc::make_mut(self.parts.get_or_insert_default());
+            parts.released_view.take();
+            parts.legacy = legacy::Storage::default();
+            parts.current = storage;
+        }
     }
 
     /// Levels below 7 have not recorded the agent's last boot.

@@ -3,30 +3,28 @@
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use super::agent::Agent;
-use super::disks::Disks;
 use super::erasure::Erasures;
 use super::firmware::FirmwareUpdates;
 use super::identity::Identity;
 use super::inheritance::Inheritance;
-use super::interruption::{self, Interruption};
 use super::source_rights::{self, RightsById};
-use super::system::System;
 use super::tenancy::Tenancy;
 use super::warnings::{self, Warnings};
 use super::work::Work;
-use super::{NodeChange, StepProgress, bmc, faults, hold, network};
-use crate::machine::{Event, Hold, StoredParts};
+use super::{NodeChange, StepProgress, Storage, StorageRecord, bmc, faults, hold, network};
+use crate::machine::{Event, Hold, StoredParts, legacy};
+use crate::model::FeatureLevel;
 use crate::model::network::Attachment;
-use crate::model::node::{Deployment, Node};
+use crate::model::node::Node;
 
 /// The private parts of a node's record.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Parts {
     pub(crate) identity: Identity,
     pub(crate) agent: Agent,
-    pub(crate) disks: Disks,
-    pub(crate) system: System,
-    pub(crate) interruption: Option<Interruption>,
+    /// Of this and `legacy`, one is empty; see [`Self::storage`].
+    pub(crate) current: Storage,
+    pub(crate) legacy: legacy::Storage,
     pub(crate) inheritance: Inheritance,
     pub(crate) is_power_from_backup: bool,
     pub(crate) firmware: FirmwareUpdates,
@@ -41,40 +39,36 @@ pub(crate) struct Parts {
     pub(crate) released_view: OnceLock<Box<StoredParts>>,
 }
 
+/// Whether the rules of `machine::legacy` apply.
+pub(crate) fn is_legacy(level: FeatureLevel) -> bool {
+    level < FeatureLevel::COUNTS_DISKS
+}
+
 impl Parts {
     pub(crate) fn empty() -> &'static Self {
         static EMPTY: LazyLock<Parts> = LazyLock::new(Parts::default);
         &EMPTY
     }
 
-    /// Whether the node has left `active`, and its system is known to run as it did then.
-    pub(crate) fn is_untouched(&self) -> bool {
-        self.interruption.as_ref().is_some_and(|it| !it.is_touched)
+    /// The record of the disks and the system, by the rules of this level.
+    pub(crate) fn storage(&self, level: FeatureLevel) -> &dyn StorageRecord {
+        if is_legacy(level) { &self.legacy } else { &self.current }
     }
 
-    /// The previous deployment, if a return to it needs a boot.
-    pub(crate) fn stopped_deployment(&self) -> Option<&Deployment> {
-        let is_touched = self.interruption.as_ref().is_some_and(|it| it.is_touched);
-        self.system.previous_deployment().filter(|_| is_touched || self.system.was_stopped())
+    pub(super) fn storage_mut(&mut self, level: FeatureLevel) -> &mut dyn StorageRecord {
+        if is_legacy(level) { &mut self.legacy } else { &mut self.current }
     }
 
     /// A subject that reads another one comes before it.
     pub(super) fn fold(&mut self, node: &mut Node, change: &NodeChange<'_>) {
-        self.tenancy.fold(node, self.system.previous_deployment(), change);
-        source_rights::fold(
-            &mut self.source_rights,
-            node,
-            self.system.previous_deployment(),
-            change,
-        );
+        let storage: &mut dyn StorageRecord =
+            if is_legacy(change.level) { &mut self.legacy } else { &mut self.current };
+        self.tenancy.fold(node, storage.previous_deployment(), change);
+        source_rights::fold(&mut self.source_rights, node, storage.previous_deployment(), change);
         self.firmware.fold(node, &self.work.step_notes, change);
         warnings::fold(&mut self.warnings, node, change);
-        let is_stopped = self.stopped_deployment().is_some();
-        let ended =
-            self.system.fold(node, &self.disks, self.hold.as_ref(), self.is_untouched(), change);
+        let ended = storage.fold(node, self.hold.as_ref(), change);
         self.inheritance.fold(node, ended, &self.tenancy, change);
-        interruption::fold(&mut self.interruption, node, is_stopped, change);
-        self.disks.fold(node, change);
         self.agent.fold(node, self.hold.as_ref(), &mut self.warnings, change);
         faults::fold(node, change);
         bmc::fold(node, self.hold.as_ref(), &self.tenancy, change);
@@ -98,20 +92,8 @@ impl Parts {
         let Self {
             identity: Identity { of_agent, duplicate, moved_to },
             agent: Agent { revoked_tokens, is_outdated, boot },
-            disks: Disks { protected, await_confirmation, survey, missing, unaffected, previewed },
-            system:
-                System {
-                    root_disk,
-                    keeps_root_disk,
-                    source_checksum,
-                    previous,
-                    is_from_backup,
-                    url_secrets,
-                    replaced,
-                    adopted,
-                    abandoned,
-                },
-            interruption,
+            current,
+            legacy,
             inheritance,
             is_power_from_backup,
             firmware: FirmwareUpdates { may_be_running, installed },
@@ -129,14 +111,7 @@ impl Parts {
             revoked_tokens,
             warnings,
             hold,
-            has_restored_deployment: is_from_backup,
             is_idle_agent_outdated: is_outdated,
-            root_disk,
-            keeps_root_disk,
-            protected_disks: protected,
-            source_checksum,
-            previous,
-            expects_disks: await_confirmation,
             last_erasure: last,
             cleaning_ordered_by: ordered_by,
             step_notes,
@@ -145,25 +120,25 @@ impl Parts {
             inspected_at,
             network,
             handover: tenancy,
-            url_secrets,
-            survey,
-            missing_disks: missing,
-            unaffected_disks: unaffected,
-            previewed_disks: previewed,
-            replaced,
-            adopted,
-            abandoned,
-            interruption,
             inheritance,
             duplicate,
             moved_to,
             is_power_from_backup,
             agent_boot: boot,
             source_rights,
+            ..if current == Storage::default() { legacy.into() } else { current.into() }
         }
     }
 
-    pub(super) fn from_stored(stored: StoredParts, progress: Option<StepProgress>) -> Self {
+    pub(super) fn from_stored(
+        stored: StoredParts,
+        progress: Option<StepProgress>,
+        level: FeatureLevel,
+    ) -> Self {
+        let (current, legacy) = match is_legacy(level) {
+            true => (Storage::default(), stored.clone().into()),
+            false => (stored.clone().into(), legacy::Storage::default()),
+        };
         Self {
             identity: Identity {
                 of_agent: stored.agent_identity,
@@ -175,26 +150,8 @@ impl Parts {
                 is_outdated: stored.is_idle_agent_outdated,
                 boot: stored.agent_boot,
             },
-            disks: Disks {
-                protected: stored.protected_disks,
-                await_confirmation: stored.expects_disks,
-                survey: stored.survey,
-                missing: stored.missing_disks,
-                unaffected: stored.unaffected_disks,
-                previewed: stored.previewed_disks,
-            },
-            system: System {
-                root_disk: stored.root_disk,
-                keeps_root_disk: stored.keeps_root_disk,
-                source_checksum: stored.source_checksum,
-                previous: stored.previous,
-                is_from_backup: stored.has_restored_deployment,
-                url_secrets: stored.url_secrets,
-                replaced: stored.replaced,
-                adopted: stored.adopted,
-                abandoned: stored.abandoned,
-            },
-            interruption: stored.interruption,
+            current,
+            legacy,
             inheritance: stored.inheritance,
             is_power_from_backup: stored.is_power_from_backup,
             firmware: FirmwareUpdates {

@@ -5,19 +5,22 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::Storage;
 use super::agent::AgentBoot;
+use super::deployment::DeploymentParts;
+use super::disks::Disks;
 use super::inheritance::Inheritance;
-use super::interruption::Interruption;
 use super::source_rights::RightsById;
-use super::system::Previous;
+use super::system::System;
 use super::tenancy::Tenancy;
 use crate::machine::Hold;
+use crate::machine::legacy::{self, Interruption, Previous, Replaced};
 use crate::model::disks::Hints;
 use crate::model::erasure::ChainedReport;
 use crate::model::ids::{CommandId, NodeId};
 use crate::model::network::Attachment;
 use crate::model::node::{Deployment, Disk, Duplicate, ImageChecksum, SystemIdentity};
-use crate::model::survey::{PreviewedDisks, Replaced, Survey};
+use crate::model::survey::{PreviewedDisks, Survey};
 use crate::model::url_secrets::UrlSecrets;
 use crate::model::{Timestamp, Topic};
 
@@ -133,4 +136,75 @@ pub struct StoredParts {
     /// The projects that have named the sources of the deployments and the plan.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) source_rights: RightsById,
+    /// The system on the machine, from feature level 8.
+    #[serde(skip_serializing_if = "System::is_default")]
+    pub(super) system: System,
+}
+
+/// Converts a record to its stored fields and back. The pattern has no `..`, so a new field does
+/// not compile until it is stored.
+macro_rules! stored_as {
+    ($record:ty, [$($field:ident),*], $($shape:tt)*) => {
+        impl From<$record> for StoredParts {
+            fn from($($shape)*: $record) -> Self {
+                Self { $($field,)* ..Self::default() }
+            }
+        }
+
+        impl From<StoredParts> for $record {
+            fn from(StoredParts { $($field,)* .. }: StoredParts) -> Self {
+                $($shape)*
+            }
+        }
+    };
+}
+
+stored_as! {
+    Storage,
+    [
+        protected_disks, expects_disks, survey, missing_disks, previewed_disks, system, root_disk,
+        source_checksum, url_secrets
+    ],
+    Storage {
+        disks: Disks {
+            protected: protected_disks,
+            await_confirmation: expects_disks,
+            survey,
+            missing: missing_disks,
+            previewed: previewed_disks,
+        },
+        system,
+        deployment: DeploymentParts { root_disk, source_checksum, url_secrets },
+    }
+}
+
+stored_as! {
+    legacy::Storage,
+    [
+        protected_disks, expects_disks, survey, missing_disks, unaffected_disks, previewed_disks,
+        root_disk, keeps_root_disk, source_checksum, previous, has_restored_deployment, url_secrets,
+        replaced, adopted, abandoned, interruption
+    ],
+    legacy::Storage {
+        disks: legacy::Disks {
+            protected: protected_disks,
+            await_confirmation: expects_disks,
+            survey,
+            missing: missing_disks,
+            unaffected: unaffected_disks,
+            previewed: previewed_disks,
+        },
+        system: legacy::System {
+            root_disk,
+            keeps_root_disk,
+            source_checksum,
+            previous,
+            is_from_backup: has_restored_deployment,
+            url_secrets,
+            replaced,
+            adopted,
+            abandoned,
+        },
+        interruption,
+    }
 }

@@ -1,327 +1,292 @@
-//! The system on the machine's disks. Writes `deployment` and `machine.staged`.
+//! The system on the machine.
+//!
+//! | from | event | to |
+//! |---|---|---|
+//! | any | a deployment succeeds, or an adoption starts | `Running` |
+//! | `Running` | a step acts on the machine | `Stopped` |
+//! | `Stopped` | `abort` gives the node its deployment back | `Returning` |
+//! | `Stopped`, `Returning` | the system is booted | `Running` |
+//! | those three | a rebuild starts to write | `Overwriting` |
+//! | any | an undeployment ends | `Empty` |
+//!
+//! The system's disk passes from each state to the next. A write sets it, and the erasure of a free
+//! machine clears it.
 
 use serde::{Deserialize, Serialize};
 
-use super::NodeChange;
+use super::deployment::DeploymentParts;
 use super::disks::Disks;
-use crate::machine::{Event, Hold};
-use crate::model::FeatureLevel;
-use crate::model::ids::CommandId;
+use super::{BootSettings, Hold, NodeChange};
+use crate::machine::Event;
 use crate::model::node::{
-    Deployment, Disk, ImageChecksum, InstallerReport, Node, PlanKind, ProvisionState, Step,
-    StepResult,
+    DeployInterface, Deployment, Disk, ImageChecksum, Node, PlanKind, ProvisionState, Step,
+    StepResult, Trigger,
 };
-use crate::model::survey::Replaced;
-use crate::model::survey::identity::{Recognized, recognize};
-use crate::model::url_secrets::UrlSecrets;
+use crate::model::survey::{Home, Place, Source, Writer};
 
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct System {
-    /// The disk that the deployment writes to.
-    pub(crate) root_disk: Option<Disk>,
-    /// Whether a system was written to that disk, so that a rebuild must stay on it.
-    pub(crate) keeps_root_disk: bool,
-    /// The digest that the checksum file listed, for an image that the agent downloads itself.
-    pub(crate) source_checksum: Option<ImageChecksum>,
-    /// The deployment that is being replaced or removed, until a step may have destroyed it.
-    pub(crate) previous: Option<Box<Previous>>,
-    /// Whether the deployment comes from a backup, so that the machine may run another system.
-    pub(crate) is_from_backup: bool,
-    pub(crate) url_secrets: UrlSecrets,
-    /// From feature level 7, what remains known of `previous` until the node is `active` again.
-    pub(crate) replaced: Option<Replaced>,
-    /// From feature level 7, the id of the last deployment that an adoption has described.
-    pub(crate) adopted: Option<CommandId>,
-    /// From feature level 7, the system of a failed adoption that the node no longer has as its
-    /// deployment, until a step may have destroyed it or the node is `available`.
-    pub(crate) abandoned: Option<Box<Deployment>>,
+/// The names of this and the following types are stored.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum System {
+    /// The machine has no system to keep. Without a cleaning, the last one is still on its disk.
+    Empty(Option<Home>),
+    /// No step has acted on it since the node was last `active`.
+    Running(Installed),
+    /// It is intact, but a step may have stopped it, or changed what the machine boots.
+    Stopped(Installed),
+    /// It is stopped, and is to be booted with the settings that it had.
+    Returning(Installed),
+    /// A rebuild has begun to write. The system that it replaces was on the `former` disk.
+    Overwriting { home: Option<Home>, former: Option<Disk> },
+    /// The record comes from a backup, so the machine may run another system.
+    Restored(Box<Self>),
 }
 
-/// The state that `abort` restores if a rebuild or undeployment has destroyed nothing. The names
-/// are stored.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Previous {
-    deployment: Option<Box<Deployment>>,
-    root_disk: Option<Disk>,
-    source_checksum: Option<ImageChecksum>,
-    /// Whether a step that stops it has started. The node's `Interruption` is more exact.
-    was_stopped: bool,
+pub(crate) struct Installed {
+    pub(crate) deployment: Origin,
+    /// A system that runs from memory keeps the disk of the one before it.
+    pub(crate) home: Option<Home>,
+    pub(crate) writer: Writer,
+    /// Recorded when the node leaves `active`.
+    pub(crate) boot_settings: Option<BootSettings>,
+}
+
+/// The deployment that has made a system.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Origin {
+    /// The node's.
+    Own,
+    /// The one that an order is replacing or removing, with the digest from its checksum file.
+    Previous(Box<Deployment>, Option<ImageChecksum>),
+    /// That of a failed adoption, after `manage` has removed it from the node.
+    Abandoned(Box<Deployment>),
+}
+
+impl Default for System {
+    fn default() -> Self {
+        Self::Empty(None)
+    }
 }
 
 impl System {
-    /// Returns the previous deployment, if the event ends the way back to it.
-    pub(super) fn fold(
-        &mut self,
-        node: &mut Node,
+    pub(super) const fn is_default(&self) -> bool {
+        matches!(self, Self::Empty(None))
+    }
+
+    /// The state, whether or not it comes from a backup.
+    pub(crate) fn recorded(&self) -> &Self {
+        if let Self::Restored(system) = self { system } else { self }
+    }
+
+    pub(crate) fn installed(&self) -> Option<&Installed> {
+        match self.recorded() {
+            Self::Running(it) | Self::Stopped(it) | Self::Returning(it) => Some(it),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn home(&self) -> Option<&Home> {
+        match self.recorded() {
+            Self::Empty(home) | Self::Overwriting { home, .. } => home.as_ref(),
+            other => other.installed()?.home.as_ref(),
+        }
+    }
+
+    fn home_mut(&mut self) -> &mut Option<Home> {
+        match self {
+            Self::Empty(home) | Self::Overwriting { home, .. } => home,
+            Self::Running(it) | Self::Stopped(it) | Self::Returning(it) => &mut it.home,
+            Self::Restored(system) => system.home_mut(),
+        }
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        matches!(self.recorded(), Self::Stopped(_) | Self::Returning(_))
+    }
+
+    pub(super) fn previous(&self) -> Option<(&Deployment, Option<&ImageChecksum>)> {
+        let Origin::Previous(deployment, digest) = &self.installed()?.deployment else {
+            return None;
+        };
+        Some((deployment, digest.as_ref()))
+    }
+
+    /// Whether the node's order replaces or removes a system.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.previous().is_some() || matches!(self.recorded(), Self::Overwriting { .. })
+    }
+
+    pub(super) fn restored(self, node: &Node) -> Self {
+        match self {
+            Self::Restored(system) => system.restored(node),
+            system if node.deployment.is_none() => system,
+            // The plan may have run further than the backup shows.
+            Self::Running(it) if it.boot_settings.is_some() && node.current_step().is_some() => {
+                Self::Restored(Box::new(Self::Stopped(it)))
+            }
+            system => Self::Restored(Box::new(system)),
+        }
+    }
+
+    /// The state after the event, and the origin that the system has lost by it.
+    pub(super) fn after(
+        self,
+        node: &Node,
+        own: &DeploymentParts,
         disks: &Disks,
         hold: Option<&Hold>,
-        is_untouched: bool,
         change: &NodeChange<'_>,
-    ) -> Option<Box<Deployment>> {
-        let replaced = self.replaced().filter(|_| change.level >= FeatureLevel::SURVEYS_DISKS);
-        self.fold_adoption(node, change);
-        let ended = self.fold_previous(node, hold, is_untouched, change);
-        self.fold_replaced(node, replaced, change);
-        if !self.survives_raid_step(node, disks, change) {
-            self.fold_root_disk(node, change);
+    ) -> (Self, Option<Origin>) {
+        if let Self::Restored(system) = self {
+            let (system, lost) = system.after(node, own, disks, hold, change);
+            let is_current = change.replaces_deployment();
+            return (if is_current { system } else { Self::Restored(Box::new(system)) }, lost);
         }
-        match change.event() {
-            Event::DeploymentRequested { deployment } => {
-                node.deployment = Some(deployment.clone());
-                self.source_checksum = None;
-                self.is_from_backup = false;
-            }
-            Event::DeploymentCleared {} => {
-                node.deployment = None;
-                self.source_checksum = None;
-            }
-            Event::SourceResolved { checksum } => self.source_checksum = Some(checksum.clone()),
-            Event::UrlSecretChosen { deployment, secret } => {
-                let previous = self.previous_deployment().map(|it| it.id);
-                self.url_secrets.set(*deployment, secret, previous);
-            }
-            Event::StagingRequested { deployment } => node.deployment = Some(deployment.clone()),
-            Event::StagingEnded { image } => {
-                node.deployment = None;
-                node.machine.staged = image.clone().or_else(|| node.machine.staged.take());
-            }
-            Event::PlanStarted { plan }
-                if ![PlanKind::Inspect, PlanKind::Stage].contains(&plan.kind) =>
-            {
-                node.machine.staged = None;
-            }
-            Event::StepStarted { .. } if change.step(node) == Some(&Step::WriteImage) => {
-                node.machine.staged = None;
-            }
-            _ => node.deployment.iter_mut().for_each(|it| fold_status(it, change)),
-        }
-        follow_root_volume(node, change);
-        self.is_from_backup &= node.deployment.is_some();
-        ended
-    }
-
-    fn fold_adoption(&mut self, node: &Node, change: &NodeChange<'_>) {
-        if change.level < FeatureLevel::RECORDS_SYSTEMS {
-            return;
-        }
-        match change.event() {
-            Event::ProvisionStateChanged { to: ProvisionState::Adopting, .. } => {
-                self.adopted = node.deployment.as_ref().map(|it| it.id);
-                self.abandoned = None;
-            }
-            Event::DeploymentCleared {} if node.provision.state == ProvisionState::AdoptFailed => {
-                self.abandoned.clone_from(&node.deployment);
-            }
-            Event::ProvisionStateChanged { to: ProvisionState::Available, .. } => {
-                self.abandoned = None;
-            }
-            _ if change.may_start_writing(node) => self.abandoned = None,
-            _ => {}
-        }
-    }
-
-    fn fold_previous(
-        &mut self,
-        node: &mut Node,
-        hold: Option<&Hold>,
-        is_untouched: bool,
-        change: &NodeChange<'_>,
-    ) -> Option<Box<Deployment>> {
-        let event = change.event();
-        let records_systems = change.level >= FeatureLevel::RECORDS_SYSTEMS;
-        let is_active = node.provision.state == ProvisionState::Active;
-        let is_replaced = match event {
-            Event::DeploymentRequested { .. } => is_active,
-            Event::ProvisionStateChanged { to: ProvisionState::Deleting, .. } => {
-                is_active || (records_systems && node.provision.state.has_system())
-            }
-            _ => false,
-        };
-        let started = change.step(node).filter(|_| matches!(event, Event::StepStarted { .. }));
-        let (stops, destroys) = if records_systems {
-            let destroys = change.may_start_writing(node);
-            (started.is_some_and(Step::touches_machine) && !is_untouched && !destroys, destroys)
-        } else {
-            let stops = started.is_some_and(|it| *it == Step::Deploy || it.network().is_some());
-            (stops, started.is_some_and(Step::touches_machine))
-        };
         // After a restore, the plan may have run further than the backup shows.
-        let is_unknown = hold.is_some_and(|hold| hold.has_work)
-            && (!records_systems || node.current_step().is_some());
-        let has_ended = matches!(
-            event,
-            Event::DeploymentCleared {}
-                | Event::ProvisionStateChanged { to: ProvisionState::Active, .. }
-        );
-        if is_replaced {
-            self.previous = Some(Box::new(Previous {
-                deployment: node.deployment.clone(),
-                root_disk: self.written_disk(node, change.level),
-                source_checksum: self.source_checksum.clone(),
-                was_stopped: !is_active && !is_untouched,
-            }));
-        } else if stops {
-            self.previous.iter_mut().for_each(|it| it.was_stopped = true);
-        } else if destroys || is_unknown || has_ended {
-            // From here on, the system's disk is the one that the rebuild has chosen.
-            let ended = self.previous.take()?;
-            self.keeps_root_disk |= self.root_disk.is_some();
-            return ended.deployment;
-        } else if let Some(previous) =
-            self.previous.take_if(|_| matches!(event, Event::DeploymentReverted {}))
-        {
-            node.deployment = previous.deployment;
-            self.keeps_root_disk = previous.root_disk.is_some();
-            self.root_disk = previous.root_disk;
-            self.source_checksum = previous.source_checksum;
-        }
-        None
+        let may_have_written = hold.is_some_and(|it| it.has_work) && node.current_step().is_some();
+        let (mut system, lost) = match self.successor(node, disks, may_have_written, change) {
+            Some(successor) => (successor, self.installed().map(|it| it.deployment.clone())),
+            None => self.follow(node, own, change),
+        };
+        system.follow_disk(node, own.root_disk.as_ref(), change);
+        (system, lost)
     }
 
-    /// `replaced` is the value from before the event.
-    fn fold_replaced(&mut self, node: &Node, replaced: Option<Replaced>, change: &NodeChange<'_>) {
-        let has_ended = matches!(
-            change.event(),
-            Event::DeploymentCleared {}
-                | Event::DeploymentReverted {}
-                | Event::ProvisionStateChanged { to: ProvisionState::Active, .. }
-        );
-        let mut replaced = replaced.filter(|_| self.previous.is_none() && !has_ended);
-        if let Some(replaced) = &mut replaced
-            && change.ends_root_disk(node)
-        {
-            let attempted = self.written_disk(node, change.level);
-            replaced.disks.extend(attempted.filter(|it| !replaced.disks.contains(it)));
-        }
-        self.replaced = replaced;
-    }
-
-    /// The system that the node's deployment replaces.
-    pub(crate) fn replaced(&self) -> Option<Replaced> {
-        let Some(previous) = &self.previous else { return self.replaced.clone() };
-        Some(Replaced {
-            disks: previous.root_disk.iter().cloned().collect(),
-            was_written: previous.deployment.as_ref().is_some_and(|it| it.write.is_some()),
+    /// The state that takes the place of this system, if the event ends it.
+    fn successor(
+        &self,
+        node: &Node,
+        disks: &Disks,
+        may_have_written: bool,
+        change: &NodeChange<'_>,
+    ) -> Option<Self> {
+        let home = || self.home().cloned();
+        let running = |writer, home| {
+            Self::Running(Installed { deployment: Origin::Own, home, writer, boot_settings: None })
+        };
+        let origin = self.installed().map(|it| &it.deployment);
+        let writes = change.may_start_writing(node);
+        Some(match (change.event(), origin) {
+            (Event::ProvisionStateChanged { to: ProvisionState::Adopting, .. }, _) => {
+                let hints = node.deployment.as_ref()?.spec.root_device.clone();
+                running(Writer::Adoption, Some(Home::new(Place::Unknown(Writer::Adoption), hints)))
+            }
+            _ if change.completes_deployment(node) => {
+                running(writer_of(node.deployment.as_ref()?, disks), home())
+            }
+            (_, Some(Origin::Abandoned(_))) => {
+                let ends = writes || change.state_after(node) == ProvisionState::Available;
+                ends.then(|| Self::Empty(home()))?
+            }
+            (Event::DeploymentCleared {}, _)
+                if node.provision.state != ProvisionState::AdoptFailed =>
+            {
+                Self::Empty(home())
+            }
+            (_, Some(Origin::Previous(..))) if writes || may_have_written => {
+                let former = self.home().and_then(Home::disk).cloned();
+                Self::Overwriting { home: home(), former }
+            }
+            _ => return None,
         })
     }
 
-    /// From feature level 7, whether the event completes a change of volumes that has neither
-    /// affected the root disk, nor made another for the system that is yet to be written.
-    fn survives_raid_step(&self, node: &Node, disks: &Disks, change: &NodeChange<'_>) -> bool {
-        let Some(StepResult::Volumes(volumes)) = change.result() else { return false };
-        let unaffected = disks.reported_as_unaffected().unwrap_or_default();
-        let is_unaffected = |disk| matches!(recognize(disk, &[], &unaffected), Recognized::At(_));
-        let stays =
-            volumes.root_device.is_none() && self.root_disk.as_ref().is_some_and(is_unaffected);
-        change.level >= FeatureLevel::SURVEYS_DISKS && (stays || node.keeps_system_volume())
-    }
-
-    fn fold_root_disk(&mut self, node: &Node, change: &NodeChange<'_>) {
-        match (change.event(), change.result()) {
-            _ if change.ends_root_disk(node) => {
-                self.root_disk = None;
-                self.keeps_root_disk = false;
+    /// The effects of orders and steps on a system that stays intact.
+    fn follow(
+        self,
+        node: &Node,
+        own: &DeploymentParts,
+        change: &NodeChange<'_>,
+    ) -> (Self, Option<Origin>) {
+        let is_stopped = self.is_stopped();
+        let (mut next, mut installed): (fn(Installed) -> Self, _) = match self {
+            Self::Running(it) => (Self::Running, it),
+            Self::Stopped(it) => (Self::Stopped, it),
+            Self::Returning(it) => (Self::Returning, it),
+            other => return (other, None),
+        };
+        let event = change.event();
+        let settings = &mut installed.boot_settings;
+        if let Event::ProvisionStateChanged { from: ProvisionState::Active, .. } = event {
+            settings.get_or_insert_with(|| BootSettings::of(node));
+        }
+        settings.iter_mut().for_each(|it| it.follow(event, is_stopped));
+        let is_own = installed.deployment == Origin::Own;
+        // An adoption moves the ports of a system that keeps running.
+        let is_at_risk = installed.boot_settings.is_some()
+            || matches!(installed.deployment, Origin::Previous(..));
+        let mut lost = None;
+        match (event, node.deployment.as_ref().filter(|_| is_own)) {
+            // A failed adoption is being repeated.
+            (Event::DeploymentRequested { .. }, _)
+                if node.provision.state != ProvisionState::Active => {}
+            (
+                Event::DeploymentRequested { .. }
+                | Event::ProvisionStateChanged { to: ProvisionState::Deleting, .. },
+                Some(held),
+            ) => {
+                installed.deployment = Origin::Previous(held.clone(), own.source_checksum.clone());
             }
-            (Event::RootDiskChosen { disk, is_kept }, _) => {
-                self.root_disk = Some(Disk::clone(disk));
-                self.keeps_root_disk = *is_kept;
+            (Event::DeploymentCleared {}, Some(held)) => {
+                installed.deployment = Origin::Abandoned(held.clone());
             }
-            (Event::PlanStarted { .. }, _) if self.root_disk.is_none() => {
-                self.root_disk = self.written_disk(node, change.level);
-                self.keeps_root_disk = self.root_disk.is_some();
+            (Event::DeploymentReverted {}, _) => {
+                lost = Some(std::mem::replace(&mut installed.deployment, Origin::Own));
+                next = if is_stopped { Self::Returning } else { Self::Running };
             }
-            (Event::ProvisionStateChanged { to: ProvisionState::Active, .. }, _)
-            | (_, Some(StepResult::Written(_) | StepResult::Installed(_))) => {
-                self.keeps_root_disk = self.root_disk.is_some();
+            // After a revert, the plan that boots a stopped system follows.
+            (Event::ProvisionStateChanged { to: ProvisionState::Active, trigger, .. }, _)
+                if *trigger != Trigger::Revert || !is_stopped =>
+            {
+                installed.boot_settings = None;
+                next = Self::Running;
             }
+            (Event::InterruptionRefused {}, _) => next = Self::Running,
+            _ if is_at_risk && !is_stopped && change.acts_on_machine(node) => next = Self::Stopped,
             _ => {}
         }
+        (next(installed), lost)
     }
 
-    /// The disk that the node's deployment was written to. The agents of version 0.1.0 report only
-    /// its name, which is valid for the inventory of the same boot.
-    pub(crate) fn written_disk(&self, node: &Node, level: FeatureLevel) -> Option<Disk> {
-        if self.root_disk.is_some() {
-            return self.root_disk.clone().filter(|_| self.keeps_root_disk);
+    /// `chosen` is the disk of the node's deployment.
+    fn follow_disk(&mut self, node: &Node, chosen: Option<&Disk>, change: &NodeChange<'_>) {
+        let is_free = matches!(self, Self::Empty(_));
+        if (is_free && change.completes_erasure(node)) || change.replaces_arrays(node) {
+            *self.home_mut() = None;
         }
-        node.plan.as_ref().filter(|plan| plan.kind == PlanKind::Deploy)?;
-        let deployment = node.deployment.as_ref()?;
-        // ironic-python-agent reports no memory use, and its inventory is that of another boot.
-        let written = deployment
-            .write
-            .as_ref()
-            .filter(|it| it.agent_peak_rss_bytes > 0 || level < FeatureLevel::SURVEYS_DISKS);
-        let written = written.map(|it| &it.device);
-        let name = written.or_else(|| deployment.install.as_ref().map(|it| &it.device))?;
-        node.disks().iter().find(|disk| disk.name == *name).cloned()
-    }
-
-    /// The disk that holds the node's system, and the deployment that put it there.
-    pub(crate) fn system_disk<'a>(
-        &'a self,
-        node: &'a Node,
-        level: FeatureLevel,
-    ) -> Option<(Disk, &'a Deployment)> {
-        let previous = || {
-            self.previous.as_ref().and_then(|it| it.root_disk.clone().zip(it.deployment.as_deref()))
+        let Some(own) = node.deployment.as_ref().filter(|it| it.spec.uses_disks()) else { return };
+        // The hints for staging an image do not apply to a later deployment.
+        let stages = node.plan.as_ref().is_some_and(|it| it.kind == PlanKind::Stage);
+        if stages && !own.hinted_by_node && !own.spec.root_device.is_empty() {
+            return;
+        }
+        let is_custom = own.spec.deploy_interface == DeployInterface::CustomAgent;
+        let writes =
+            |step: &Step| step.writes_system() || (is_custom && step.requested().is_some());
+        let is_written = change.completes_deployment(node)
+            || matches!(change.result(), Some(StepResult::Written(_) | StepResult::Installed(_)));
+        let place = match chosen {
+            Some(disk) if is_written || change.step(node).is_some_and(writes) => {
+                Place::Disk(disk.clone())
+            }
+            None if is_written => Place::Unknown(Writer::External),
+            _ => return,
         };
-        self.written_disk(node, level).zip(node.deployment.as_deref()).or_else(previous)
-    }
-
-    pub(crate) fn previous_deployment(&self) -> Option<&Deployment> {
-        self.previous.as_ref()?.deployment.as_deref()
-    }
-
-    /// The digest that the checksum file listed for the node's deployment, or for the previous one.
-    pub(crate) fn source_checksum_of(&self, node: &Node, id: CommandId) -> Option<&ImageChecksum> {
-        if node.deployment.as_ref().is_some_and(|it| it.id == id) {
-            return self.source_checksum.as_ref();
-        }
-        self.previous_deployment().filter(|it| it.id == id)?;
-        self.previous.as_ref()?.source_checksum.as_ref()
-    }
-
-    pub(super) fn was_stopped(&self) -> bool {
-        self.previous.as_ref().is_some_and(|it| it.was_stopped)
+        *self.home_mut() = Some(Home::new(place, own.spec.root_device.clone()));
     }
 }
 
-/// From feature level 7, a deployment without hints of its own gets those that a RAID step has set
-/// on the node before the write.
-fn follow_root_volume(node: &mut Node, change: &NodeChange<'_>) {
-    if let Some(StepResult::Volumes(volumes)) = change.result()
-        && volumes.root_device.as_ref().is_some_and(|it| !it.is_empty())
-        && change.level >= FeatureLevel::SURVEYS_DISKS
-        && !node.keeps_system_volume()
-        && let Some(deployment) = node.deployment.as_mut().filter(|it| it.spec.uses_disks())
-        && (deployment.hinted_by_node || deployment.spec.root_device.is_empty())
-    {
-        deployment.spec.root_device = node.spec.root_device().unwrap_or_default();
-        deployment.hinted_by_node = !deployment.spec.root_device.is_empty();
-    }
-}
-
-/// Adds to a deployment what its steps and its system report.
-fn fold_status(deployment: &mut Deployment, change: &NodeChange<'_>) {
-    match change.event() {
-        Event::InstanceBooted { addresses } => deployment.addresses = Some(addresses.clone()),
-        Event::InstallerReported { status, message } => {
-            let report =
-                InstallerReport { status: *status, message: message.clone(), at: change.at() };
-            deployment.installer = Some(report);
-        }
-        Event::AgentReset {} => deployment.installer = None,
-        Event::ImageDigestRecorded { digest } => {
-            deployment.image.iter_mut().for_each(|image| image.raw_hash_value.clone_from(digest));
-        }
-        _ => {}
-    }
-    match change.result() {
-        Some(StepResult::Image(image)) => deployment.image = Some(image.clone()),
-        Some(StepResult::Written(report)) => deployment.write = Some(report.clone()),
-        Some(StepResult::Pinned(container)) => deployment.container = Some(container.clone()),
-        Some(StepResult::Installed(report)) => deployment.install = Some(report.clone()),
-        Some(StepResult::Kickstart(template)) => deployment.ks_template = Some(template.clone()),
-        _ => {}
+/// Each boot of Bessemer's agent records a survey. ironic-python-agent has none of its own.
+fn writer_of(deployment: &Deployment, disks: &Disks) -> Writer {
+    let source = disks.survey.as_ref().map(|it| it.source);
+    match (deployment.spec.deploy_interface, source) {
+        (DeployInterface::Noop, _) => Writer::Adoption,
+        (
+            DeployInterface::Direct | DeployInterface::Bootc,
+            Some(Source::Agent | Source::Inventory),
+        ) => Writer::Agent,
+        _ => Writer::External,
     }
 }

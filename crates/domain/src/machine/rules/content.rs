@@ -28,7 +28,7 @@ impl State {
     pub fn content_of_deployment(&self, node: &Node, deployment: &Deployment) -> Content {
         Content {
             container: deployment.container.clone(),
-            checksum: self.parts(node.id).system.source_checksum_of(node, deployment.id).cloned(),
+            checksum: self.storage(node.id).source_checksum(node, deployment.id).cloned(),
             ..Content::of_image(deployment.image.clone())
         }
     }

@@ -7,15 +7,15 @@ use crate::model::node::{Disk, DiskPolicy, Node};
 use crate::model::survey::identity::{
     Recognized, describing_hints, id_hint, recognize, stable_hints,
 };
-use crate::model::survey::{Location, PreviewedDisks, Replaced, Survey};
+use crate::model::survey::{Location, PreviewedDisks, Replaced, Survey, Writer};
 use crate::model::{FeatureLevel, Invalid};
 
 impl State {
     /// The disk of the node's deployment, once that is chosen.
     #[must_use]
     pub fn root_disk(&self, node: &Node) -> Option<Disk> {
-        let system = &self.parts(node.id).system;
-        system.root_disk.clone().or_else(|| system.written_disk(node, self.feature_level))
+        let storage = self.storage(node.id);
+        storage.chosen_disk().cloned().or_else(|| storage.written_disk(self, node))
     }
 
     /// The node with hints that select only its root disk, for whatever writes to the machine.
@@ -37,19 +37,19 @@ impl State {
     /// The last survey of the node's disks, from feature level 7.
     #[must_use]
     pub fn survey(&self, node: NodeId) -> Option<&Survey> {
-        self.parts(node).disks.survey.as_deref()
+        self.storage(node).disks().survey
     }
 
-    /// The last survey or, after a change of volumes, the part of it that still holds.
+    /// The last survey, even if the volumes have changed since.
     #[must_use]
     pub fn remaining_survey(&self, node: NodeId) -> Option<&Survey> {
-        self.survey(node).or_else(|| self.parts(node).disks.unaffected.as_deref())
+        self.storage(node).disks().remaining_survey
     }
 
     /// The disks of earlier surveys that the last one lacks.
     #[must_use]
     pub fn missing_disks(&self, node: NodeId) -> &[Disk] {
-        &self.parts(node).disks.missing
+        self.storage(node).disks().missing
     }
 
     /// The disks and arrays that agents have seen since the last inspection or cleaning.
@@ -65,13 +65,16 @@ impl State {
     /// The fates to which the running order is held.
     #[must_use]
     pub fn previewed_disks(&self, node: NodeId) -> Option<&PreviewedDisks> {
-        self.parts(node).disks.previewed.as_deref()
+        self.storage(node).disks().previewed
     }
 
     /// The system that the node's deployment replaces.
     #[must_use]
     pub fn replaced_system(&self, node: NodeId) -> Option<Replaced> {
-        self.parts(node).system.replaced()
+        let system = &self.current_storage(self.node(node)?).system;
+        let disks = system.home().and_then(|it| it.disk()).into_iter().cloned().collect();
+        let was_written = system.installed().is_some_and(|it| it.writer != Writer::Adoption);
+        system.is_replaced().then_some(Replaced { disks, was_written })
     }
 
     /// The node's disk policy. An entry that names a position also describes the disk that was
@@ -82,7 +85,7 @@ impl State {
     pub fn disk_policy(&self, node: &Node) -> Result<DiskPolicy, Invalid> {
         let mut policy = DiskPolicy::of(&node.spec)?;
         for entry in std::mem::take(&mut policy.skip) {
-            let bound = self.parts(node.id).disks.protected.iter().filter(|it| it.0 == entry);
+            let bound = self.storage(node.id).disks().protected.iter().filter(|it| it.0 == entry);
             let describe = |(_, disk): &(Hints, Disk)| {
                 let mut hints = entry.clone();
                 if self.feature_level < FeatureLevel::SURVEYS_DISKS {
@@ -103,7 +106,7 @@ impl State {
     /// The ids of the disks that are protected by their position.
     pub(crate) fn protected_ids(&self, node: &Node) -> Vec<(String, String)> {
         let known = self.known_disks(node);
-        let bound = self.parts(node.id).disks.protected.iter();
+        let bound = self.storage(node.id).disks().protected.iter();
         bound.filter_map(|(_, disk)| id_hint(disk, &known)).collect()
     }
 }

@@ -23,7 +23,7 @@ impl State {
 
     /// Whether `adopt` may replace the node's deployment, which the machine may no longer have.
     pub(crate) fn can_adopt_again(&self, node: &Node) -> bool {
-        self.parts(node.id).system.is_from_backup && !node.provision.state.is_transient()
+        self.storage(node.id).is_from_backup() && !node.provision.state.is_transient()
     }
 
     /// The actions that the hold keeps from the node's machine.

@@ -127,7 +127,7 @@ impl State {
         };
         let stays = own.asked().root_device == basis.asked().root_device
             || !own.spec.uses_disks()
-            || self.parts(node.id).system.written_disk(node, self.feature_level).is_some();
+            || self.storage(node.id).written_disk(self, node).is_some();
         if stays || !self.can_revert(node) || failed_step(node).is_some() {
             return Ok(());
         }

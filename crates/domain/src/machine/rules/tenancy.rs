@@ -41,7 +41,7 @@ impl State {
     /// The user of the node's deployment, if the node has changed hands since it was made.
     pub(crate) fn recorded_user(&self, node: &Node) -> Option<&str> {
         let parts = self.parts(node.id);
-        parts.tenancy.recorded_user(node, parts.system.previous_deployment())
+        parts.tenancy.recorded_user(node, self.storage(node.id).previous_deployment())
     }
 
     /// The project whose system is on the machine, if that is no longer the node's tenant.
@@ -101,7 +101,7 @@ impl State {
     pub(crate) fn handover_warning(&self, node: &Node, new: &Deployment) -> Option<String> {
         let is_handed_over =
             self.inherited(node) == Some(Inherited::FromLessee) && !node.spec.lessee.is_empty();
-        let old = self.parts(node.id).system.previous_deployment().or(node.deployment.as_deref());
+        let old = self.storage(node.id).previous_deployment().or(node.deployment.as_deref());
         let old = old.filter(|_| is_handed_over)?;
         let drive = if keeps_drive(old, new) { ", and keeps its config drive" } else { "" };
         Some(format!(
@@ -113,7 +113,7 @@ impl State {
     /// The project whose system the node runs or is to run. A deployment stays that of its lessee.
     pub(crate) fn user_of<'a>(&'a self, node: &'a Node) -> &'a str {
         let parts = self.parts(node.id);
-        let intact = parts.system.previous_deployment().filter(|_| self.can_revert(node));
+        let intact = self.storage(node.id).previous_deployment().filter(|_| self.can_revert(node));
         let deployment = intact.or(node.deployment.as_deref());
         let earlier = deployment.and_then(|it| parts.tenancy.deployments.get(&it.id));
         earlier.filter(|it| !it.is_empty()).map_or_else(|| node.spec.tenant(), String::as_str)

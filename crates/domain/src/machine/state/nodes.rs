@@ -159,19 +159,19 @@ impl State {
     /// Whether the running order came with a preview, whose disks no agent has confirmed yet.
     #[must_use]
     pub fn expects_disks(&self, node: NodeId) -> bool {
-        self.parts(node).disks.await_confirmation
+        self.storage(node).disks().await_confirmation
     }
 
     /// The digest that the checksum file listed, for an image that the agent downloads itself.
     #[must_use]
     pub fn source_checksum(&self, node: NodeId) -> Option<&ImageChecksum> {
-        self.parts(node).system.source_checksum.as_ref()
+        self.storage(node).own_source_checksum()
     }
 
     /// The secrets of the machine's URLs.
     #[must_use]
     pub fn url_secrets(&self, node: NodeId) -> &UrlSecrets {
-        &self.parts(node).system.url_secrets
+        self.storage(node).url_secrets()
     }
 
     /// The report of the node's last erasure.

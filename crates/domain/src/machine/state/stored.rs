@@ -182,7 +182,15 @@ impl From<Stored> for State {
     fn from(mut stored: Stored) -> Self {
         let record = |(id, node)| {
             let progress = stored.step_progress.remove(&id);
-            (id, NodeRecord::from_stored(node, stored.facts.remove(&id), progress))
+            (
+                id,
+                NodeRecord::from_stored(
+                    node,
+                    stored.facts.remove(&id),
+                    progress,
+                    stored.feature_level,
+                ),
+            )
         };
         let mut state = Self {
             cluster_id: stored.cluster_id,

@@ -322,6 +322,12 @@ impl Plan {
         Some(next)
     }
 
+    /// The index of the last step that erases the disks.
+    #[must_use]
+    pub fn last_erasure(&self) -> Option<usize> {
+        self.steps.iter().rposition(|it| it.step.erases())
+    }
+
     /// The steps that the agent's plug-ins run.
     pub fn plugin_steps(&self) -> impl Iterator<Item = &RequestedStep> {
         self.steps.iter().filter_map(|planned| planned.step.requested())

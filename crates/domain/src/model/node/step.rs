@@ -125,6 +125,21 @@ impl Step {
         ) || self.interface() == "raid"
     }
 
+    /// Whether it writes a system to the root disk.
+    #[must_use]
+    pub const fn writes_system(&self) -> bool {
+        matches!(
+            self,
+            Self::WriteImage | Self::ExecuteBootcInstall | Self::RunPlaybook | Self::RunInstaller
+        )
+    }
+
+    /// Whether it erases the disks, or their metadata.
+    #[must_use]
+    pub const fn erases(&self) -> bool {
+        matches!(self, Self::EraseDevices | Self::EraseDevicesMetadata)
+    }
+
     /// Whether an operator may change its priority within the range in which the agent runs.
     pub(super) const fn is_movable(&self) -> bool {
         matches!(

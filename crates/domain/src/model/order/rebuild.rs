@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use super::{ImageRequest, Part, PartitionRequest, SourceRequest, Terms};
 use crate::model::Invalid;
 use crate::model::node::{
-    BootcOptions, ConfigDrive, DeployInterface, Deployment, DeploymentSpec, Disk, DiskHints,
-    ImageType, Node, PartitionLayout, RequestedStep,
+    BootcOptions, ConfigDrive, DeployInterface, Deployment, DeploymentSpec, ImageType, Node,
+    PartitionLayout, RequestedStep,
 };
 
 /// The values of the previous deployment that the terms do not reset.
@@ -168,34 +168,6 @@ impl Terms {
             fill(&mut new.filesystem, old.filesystem);
         }
         Ok(new)
-    }
-
-    /// The disk that holds the system of `old`, unless `new` asks for another.
-    pub(crate) fn kept_disk(
-        &self,
-        disk: Disk,
-        old: &Deployment,
-        new: &Deployment,
-    ) -> Result<Option<Disk>, Invalid> {
-        if !self.keeps(Part::RootDisk) {
-            return Ok(None);
-        }
-        let hints = &new.spec.root_device;
-        if hints.is_empty() || *hints == old.spec.root_device {
-            return Ok(Some(disk));
-        }
-        let hints = DiskHints::parse("root_device", hints)?;
-        if !new.hinted_by_node {
-            return Ok((hints.selects(&disk) && !hints.name_one_disk()).then_some(disk));
-        }
-        if hints.selects(&disk) {
-            return Ok(Some(disk));
-        }
-        let reason = format!(
-            "has changed, and does not match the disk that holds the system, {disk}; give root device \
-         hints with the request, or move the system with --reset root-disk"
-        );
-        Err(Invalid::new("properties.root_device", "", reason))
     }
 }
 

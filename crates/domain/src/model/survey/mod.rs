@@ -3,6 +3,7 @@
 
 mod account;
 mod hints;
+mod home;
 pub mod identity;
 mod plan;
 mod previewed;
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::account::{account_for, uncleaned};
 pub use self::hints::Selector;
+pub use self::home::{Home, Place, Writer};
 pub use self::plan::{Assignment, DiskPlan, DiskRules, Fate, Work, plan};
 pub use self::previewed::{PreviewedDisks, ShownDisk};
 pub use self::root::{Replaced, RootRequest};

@@ -178,7 +178,7 @@ fn correct(state: &State, command: CommandId, node: &Node, has_request: bool) ->
     // After a restore, a machine that the backup has as unused may be running for a tenant.
     let is_deployed_since = state.feature_level >= FeatureLevel::ISOLATES_TENANTS
         && network == Network::Tenant
-        && !state.parts(node.id).system.is_from_backup;
+        && !state.storage(node.id).is_from_backup();
     if (attachment.is_stale || (state.is_held(node.id) && !is_deployed_since)) && !has_request {
         return None;
     }

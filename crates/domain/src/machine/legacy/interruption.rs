@@ -3,22 +3,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::NodeChange;
-use crate::machine::Event;
+use crate::machine::record::NodeChange;
+use crate::machine::{BootSettings, Event};
 use crate::model::FeatureLevel;
-use crate::model::node::{
-    BootChangeCause, BootMode, ManagementChange, Node, ProvisionState, Step, Trigger,
-};
-
-/// The boot settings with which a system ran. An unknown one is `None`. The names are stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct BootSettings {
-    /// The boot mode.
-    pub mode: Option<BootMode>,
-    /// Whether Secure Boot was enabled.
-    pub secure_boot: Option<bool>,
-}
+use crate::model::node::{BootChangeCause, ManagementChange, Node, ProvisionState, Step, Trigger};
 
 /// The names are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

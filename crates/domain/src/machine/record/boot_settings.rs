@@ -1,0 +1,45 @@
+//! The boot settings of a deployed system, with which `abort` starts it again.
+
+use serde::{Deserialize, Serialize};
+
+use crate::machine::Event;
+use crate::model::node::{BootChangeCause, BootMode, ManagementChange, Node};
+
+/// The boot settings with which a system ran. An unknown one is `None`. The names are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BootSettings {
+    /// The boot mode.
+    pub mode: Option<BootMode>,
+    /// Whether Secure Boot was enabled.
+    pub secure_boot: Option<bool>,
+}
+
+impl BootSettings {
+    pub(super) const fn of(node: &Node) -> Self {
+        Self { mode: node.machine.boot_mode, secure_boot: node.machine.secure_boot }
+    }
+
+    /// Once the system is stopped, a reading may show a change by the plan itself.
+    pub(super) const fn follow(&mut self, event: &Event, is_stopped: bool) {
+        match event {
+            Event::BootModeChanged { mode, cause: BootChangeCause::Observed }
+                if !is_stopped || self.mode.is_none() =>
+            {
+                self.mode = Some(*mode);
+            }
+            Event::SecureBootChanged { enabled, cause: BootChangeCause::Observed }
+                if !is_stopped || self.secure_boot.is_none() =>
+            {
+                self.secure_boot = Some(*enabled);
+            }
+            Event::ManagementChanged { change: ManagementChange::BootMode(mode) } => {
+                self.mode = Some(*mode);
+            }
+            Event::ManagementChanged { change: ManagementChange::SecureBoot(enabled) } => {
+                self.secure_boot = Some(*enabled);
+            }
+            _ => {}
+        }
+    }
+}
