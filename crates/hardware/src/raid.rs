@@ -165,6 +165,24 @@ pub(crate) fn plan<'a>(
     controllers: &'a [Controller],
     wanted: &'a [WantedVolume],
 ) -> Result<Vec<Placement<'a>>, String> {
+    // A volume uses only as much of each drive as its smallest one has.
+    place_all(controllers, wanted, Sizes::Equal)
+        .or_else(|_| place_all(controllers, wanted, Sizes::Any))
+}
+
+/// The sizes that the drives of one volume may have, unless the request names the drives.
+#[derive(Clone, Copy, PartialEq)]
+enum Sizes {
+    /// Within 1 %, by which the drives of two vendors can differ.
+    Equal,
+    Any,
+}
+
+fn place_all<'a>(
+    controllers: &'a [Controller],
+    wanted: &'a [WantedVolume],
+    sizes: Sizes,
+) -> Result<Vec<Placement<'a>>, String> {
     // Named drives are reserved first, and `MAX` takes what is left.
     let mut order: Vec<_> = wanted.iter().enumerate().collect();
     order.sort_by_key(|(_, volume)| (volume.size_bytes.is_none(), volume.drives.is_empty()));
@@ -203,7 +221,7 @@ pub(crate) fn plan<'a>(
                 |(number, controller)| {
                     Some(place(
                         number,
-                        choose_drives(controller, volume, level, wanted, &placed)?,
+                        choose_drives(controller, volume, level, wanted, &placed, sizes)?,
                         None,
                     ))
                 },
@@ -260,6 +278,7 @@ fn choose_drives<'a>(
     level: &Level,
     all: &[WantedVolume],
     placed: &[Placement<'_>],
+    sizes: Sizes,
 ) -> Option<Vec<&'a Drive>> {
     let free_bytes = |drive: &Drive| {
         let users: Vec<_> = placed
@@ -302,7 +321,16 @@ fn choose_drives<'a>(
             .map_or(MIB, |bytes| bytes.div_ceil((level.data_drives)(count as u64)));
         let fits = |group: &&[(&Drive, u64)]| {
             let kind = |drive: &Drive| (drive.disk.rotational, drive.protocol.clone());
-            group.iter().all(|(drive, bytes)| *bytes >= needed && kind(drive) == kind(group[0].0))
+            let first = group[0].0;
+            let has_size = |drive: &Drive| {
+                sizes == Sizes::Any
+                    || !wanted.drives.is_empty()
+                    || drive.disk.size_bytes.abs_diff(first.disk.size_bytes)
+                        <= first.disk.size_bytes / 100
+            };
+            group.iter().all(|(drive, bytes)| {
+                *bytes >= needed && kind(drive) == kind(first) && has_size(drive)
+            })
         };
         Some(free.windows(count).find(fits)?.iter().map(|(drive, _)| *drive).collect())
     })
@@ -380,6 +408,19 @@ mod tests {
         );
         assert_eq!(drives(controller(), &[wanted("1", Some(500))]).unwrap(), ["23"]);
         assert_eq!(drives(controller(), &[wanted("5", Some(2500))]).unwrap(), ["2345"]);
+    }
+
+    #[test]
+    fn sizes_are_mixed_only_if_the_volumes_do_not_fit_otherwise() {
+        let of_one_kind = |count| {
+            let mut controller = controller();
+            controller.drives.truncate(count);
+            controller.drives.iter_mut().for_each(|it| it.disk.rotational = false);
+            controller
+        };
+        let both = [wanted("5", None), wanted("1", None)];
+        assert_eq!(drives(of_one_kind(5), &both).unwrap(), ["234", "01"]);
+        assert_eq!(drives(of_one_kind(3), &both[..1]).unwrap(), ["012"]);
     }
 
     #[test]
