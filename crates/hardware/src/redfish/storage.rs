@@ -206,13 +206,17 @@ fn volume(resource: &Resource, controller: &Controller) -> Result<Option<Volume>
 }
 
 /// The WWN as Linux shows it. Cisco gives an NAA number, without hyphens, in the format `UUID`.
+/// iLO 5 adds the hyphens, and only HPE's prefix tells that from a real UUID.
 fn wwn(resource: &Resource) -> Option<String> {
     let identifiers = resource.body["Identifiers"].as_array()?;
     [("NAA", "0x"), ("NGUID", "eui."), ("EUI", "eui."), ("UUID", "0x")].into_iter().find_map(
         |(format, prefix)| {
             let identifier = identifiers.iter().find(|it| it["DurableNameFormat"] == format)?;
-            let digits =
+            let mut digits =
                 label(identifier, "/DurableName").trim().replace(':', "").to_ascii_lowercase();
+            if digits.starts_with("600508b1-") {
+                digits.retain(|it| it != '-');
+            }
             let is_valid = [16, 32].contains(&digits.len())
                 && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
                 && digits.bytes().any(|digit| digit != b'0');
