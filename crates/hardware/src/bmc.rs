@@ -389,6 +389,16 @@ pub trait Bmc: Debug + Send + Sync {
         unsupported("configure RAID controllers")
     }
 
+    /// The volumes as [`Self::create_volumes_except`] would leave them. One that is yet to be
+    /// created has no id, and an estimated size. Empty if the driver cannot tell. Read-only.
+    fn plan_volumes<'a>(
+        &'a self,
+        _wanted: &'a [WantedVolume],
+        _kept: &'a [(String, Disk)],
+    ) -> Outcome<'a, Vec<Volume>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// Fails if the volumes would not fit after [`Self::delete_volumes`] with `keep`, and without
     /// the `kept` drives. Read-only.
     fn check_replacement<'a>(

@@ -37,6 +37,6 @@ pub use firmware::{
 };
 pub use health::{Health, HealthReport, LogEntry, Sensor};
 pub use inventory::{Disk, Interface, Inventory, Summary};
-pub use raid::{StorageListing, Volume, WantedVolume};
+pub use raid::{Condition, StorageListing, Volume, WantedVolume};
 pub use scope::{Exchange, Scope};
 pub use system::{BootMode, BootStatus, SystemInfo};

@@ -86,6 +86,20 @@ pub struct StorageListing {
     pub volumes: Vec<Volume>,
     /// The drives, each with its controller's id.
     pub drives: Vec<(String, Disk)>,
+    /// The condition of some drives and volumes, by their controller's id and their own.
+    pub conditions: Vec<(String, String, Condition)>,
+}
+
+/// What decides whether an operating system can see a drive or a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Condition {
+    /// A healthy drive that has no RAID controller, or that its controller passes through.
+    DirectDrive,
+    /// A hot spare.
+    SpareDrive,
+    /// A volume that has failed or is offline.
+    FailedVolume,
 }
 
 /// A controller that can create volumes.
@@ -149,6 +163,22 @@ pub(crate) struct Placement<'a> {
 }
 
 impl Placement<'_> {
+    /// The volume that exists, or else an estimate of it, without an id.
+    pub(crate) fn volume(&self, controllers: &[Controller]) -> Volume {
+        let smallest = self.drives.iter().map(|it| it.disk.size_bytes).min().unwrap_or_default();
+        let all_space = || smallest * (self.level.data_drives)(self.drives.len() as u64);
+        self.existing.cloned().unwrap_or_else(|| Volume {
+            disk: Disk {
+                size_bytes: self.wanted.size_bytes.unwrap_or_else(all_space),
+                ..Disk::default()
+            },
+            name: self.wanted.name.clone().unwrap_or_default(),
+            controller: controllers[self.controller].id.clone(),
+            level: self.wanted.level.clone(),
+            drives: self.drives.iter().map(|it| it.disk.id.clone()).collect(),
+        })
+    }
+
     fn bytes_per_drive(&self) -> Option<u64> {
         let size_bytes =
             self.existing.map(|volume| volume.disk.size_bytes).or(self.wanted.size_bytes)?;

@@ -538,6 +538,14 @@ impl Bmc for Machine {
         async move { self.raid().await?.matching(wanted).await }.boxed()
     }
 
+    fn plan_volumes<'a>(
+        &'a self,
+        wanted: &'a [WantedVolume],
+        kept: &'a [(String, Disk)],
+    ) -> Outcome<'a, Vec<Volume>> {
+        async move { self.raid().await?.plan(wanted, kept).await }.boxed()
+    }
+
     fn check_replacement<'a>(
         &'a self,
         wanted: &'a [WantedVolume],

@@ -6,11 +6,13 @@ use super::collection::Withheld;
 use super::resource::{Resource, label, same_path};
 use super::service::Service;
 use crate::profile::Profile;
-use crate::raid::{Controller, DEDICATED_SPARE, Drive, LEVELS};
+use crate::raid::{Condition, Controller, DEDICATED_SPARE, Drive, LEVELS};
 use crate::{Disk, HardwareError, Volume};
 
 /// No disk is this small in bytes, or this large in MiB.
 const MIB_COUNT_MAX: u64 = 1 << 30;
+
+const SPARE: &str = "hot spare";
 
 /// A storage subsystem.
 pub(super) struct Storage {
@@ -21,6 +23,8 @@ pub(super) struct Storage {
     pub(super) volume_paths: Vec<String>,
     /// The drives that are present but report no capacity, as locked and failed ones may.
     pub(super) without_capacity: Vec<Disk>,
+    /// By the id of a drive or a volume.
+    pub(super) conditions: Vec<(String, Condition)>,
 }
 
 impl Storage {
@@ -68,14 +72,25 @@ fn unusable(drive: &Resource) -> Option<&'static str> {
     } else if state == "Disabled" {
         Some("disabled")
     } else if !["", "None"].contains(&drive.label("/HotspareType").as_str()) {
-        Some(if drive.label("/HotspareType") == "Dedicated" {
-            DEDICATED_SPARE
-        } else {
-            "hot spare"
-        })
+        Some(if drive.label("/HotspareType") == "Dedicated" { DEDICATED_SPARE } else { SPARE })
     } else {
         None
     }
+}
+
+/// `lacks_raid` is whether the BMC says that the drive's controller has no RAID.
+fn condition(drive: &Resource, lacks_raid: bool) -> Option<(String, Condition)> {
+    let is_direct = lacks_raid || is_passed_through(drive);
+    let condition = match unusable(drive) {
+        Some(SPARE | DEDICATED_SPARE) => Condition::SpareDrive,
+        None if is_direct => Condition::DirectDrive,
+        _ => return None,
+    };
+    Some((drive.id(), condition))
+}
+
+fn is_passed_through(drive: &Resource) -> bool {
+    drive.label("/Oem/Dell/DellPhysicalDisk/RaidStatus") == "NonRAID"
 }
 
 async fn read_one(
@@ -89,24 +104,28 @@ async fn read_one(
         present.partition(|it| it.amount("/CapacityBytes") > 0);
     // Some BMCs list empty bays, without a serial number or with one such as `N/A`.
     let without_capacity = others.into_iter().map(disk).filter(|it| it.serial.len() > 4).collect();
-    let drives = drives.into_iter().map(|drive| Drive {
+    let conditions = |is_direct| drives.iter().filter_map(move |it| condition(it, is_direct));
+    let described = drives.iter().map(|drive| Drive {
         disk: disk(drive),
         path: drive.path.clone(),
         protocol: drive.label("/Protocol"),
         unusable: unusable(drive),
-        needs_conversion: drive.label("/Oem/Dell/DellPhysicalDisk/RaidStatus") == "NonRAID",
+        needs_conversion: is_passed_through(drive),
     });
     let mut controller =
-        Controller { id: storage.id(), drives: drives.collect(), ..Controller::default() };
+        Controller { id: storage.id(), drives: described.collect(), ..Controller::default() };
     let collection = match storage.link("/Volumes")? {
         Some(path) => service.one_of(path, withheld).await?,
         None => None,
     };
     let Some(collection) = collection else {
+        let lacks_raid = !drives.is_empty()
+            && raid_types(service, storage).await.is_ok_and(|it| it == Some(Vec::new()));
         return Ok(Storage {
             controller,
             collection: None,
             volume_paths: Vec::new(),
+            conditions: conditions(lacks_raid).collect(),
             without_capacity,
         });
     };
@@ -114,9 +133,12 @@ async fn read_one(
     // Older BMCs list no types for any controller.
     let has_raid = raid_types.as_ref().is_none_or(|types| !types.is_empty());
     controller.raid_types = raid_types.unwrap_or_default();
+    let mut conditions: Vec<_> = conditions(!has_raid).collect();
     let mut volume_paths = Vec::new();
     for resource in service.members(storage, "/Volumes").await? {
         if let Some(volume) = volume(&resource, &controller)? {
+            conditions
+                .extend(unusable(&resource).map(|_| (resource.id(), Condition::FailedVolume)));
             controller.volumes.push(volume);
             volume_paths.push(resource.path);
         }
@@ -129,7 +151,7 @@ async fn read_one(
         && !controller.volumes.is_empty()
         && (controller.is_read_only || storage.label("/Name").contains("NS204i"));
     let collection = Some(collection).filter(|_| has_raid && !controller.drives.is_empty());
-    Ok(Storage { controller, collection, volume_paths, without_capacity })
+    Ok(Storage { controller, collection, volume_paths, without_capacity, conditions })
 }
 
 /// `None` if the BMC does not say.

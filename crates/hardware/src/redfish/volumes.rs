@@ -49,11 +49,12 @@ impl Raid<'_> {
     pub(super) async fn listing(&self) -> Result<StorageListing, HardwareError> {
         let all = storage::read(self.service, &self.system, self.profile, Withheld::Fails).await?;
         let mut listing = StorageListing::default();
-        for Storage { controller, without_capacity, .. } in all {
+        for Storage { controller, without_capacity, conditions, .. } in all {
             let Controller { id, drives, volumes, .. } = controller;
             let disks = drives.into_iter().map(|drive| drive.disk).chain(without_capacity);
             listing.drives.extend(disks.map(|disk| (id.clone(), disk)));
             listing.volumes.extend(volumes);
+            listing.conditions.extend(conditions.into_iter().map(|it| (id.clone(), it.0, it.1)));
         }
         Ok(listing)
     }
@@ -83,6 +84,18 @@ impl Raid<'_> {
         let (controllers, _) = self.controllers().await?;
         let plan = raid::plan(&controllers, wanted).map_err(|reason| self.refusal(&reason))?;
         Ok(plan.iter().map(|placement| placement.existing.cloned()).collect())
+    }
+
+    /// See [`crate::Bmc::plan_volumes`].
+    pub(super) async fn plan(
+        &self,
+        wanted: &[WantedVolume],
+        kept: &[(String, Disk)],
+    ) -> Result<Vec<Volume>, HardwareError> {
+        let (mut controllers, _) = self.controllers().await?;
+        controllers.iter_mut().for_each(|it| it.exclude_drives(kept));
+        let plan = raid::plan(&controllers, wanted).map_err(|reason| self.refusal(&reason))?;
+        Ok(plan.iter().map(|placement| placement.volume(&controllers)).collect())
     }
 
     /// See [`crate::Bmc::check_replacement`].
