@@ -93,6 +93,9 @@ impl CommandBody {
             {
                 return FeatureLevel::SAVES_BOOTS;
             }
+            Self::Observe { observation, .. } if observation.needs_level_8() => {
+                return FeatureLevel::COUNTS_DISKS;
+            }
             Self::Observe { observation, .. }
                 if matches!(
                     **observation,

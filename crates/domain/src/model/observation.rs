@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Topic;
 use crate::model::erasure::Erasure;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{Disk, ImageChecksum, SystemIdentity};
 use crate::model::survey::{Assignment, Survey};
+use crate::model::{FeatureLevel, Topic};
 
 /// An observation of a machine by a conductor or an agent lookup. The names are stored.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -54,7 +54,7 @@ pub enum Observation {
     /// The machine's disks, as the agent of this boot has found them.
     Surveyed {
         survey: Survey,
-        /// The disks of earlier surveys that it lacks, and that a cleaning must still find.
+        /// The disks of earlier surveys that it lacks, and that were not erased.
         missing: Vec<Disk>,
         /// The fate of each disk in the running order; empty if that changes none.
         fates: Vec<Assignment>,
@@ -74,6 +74,16 @@ pub enum Observation {
         /// The time that the step needs from now on.
         seconds: u32,
     },
+}
+
+impl Observation {
+    /// Whether it has a part that members below feature level 8 do not know.
+    pub(crate) fn needs_level_8(&self) -> bool {
+        if let Self::Surveyed { survey, .. } = self {
+            return !survey.listed.is_empty() || survey.missing_count > 0;
+        }
+        matches!(self, Self::Warning(topic, _) if topic.feature_level() == FeatureLevel::COUNTS_DISKS)
+    }
 }
 
 /// The note of a step that has verified an update. The text is stored format.

@@ -115,9 +115,9 @@ reasons! {
     /// The agent found other disks than the order's preview has shown.
     DisksChanged = "DISKS_CHANGED",
         "Repeat the `--dry-run`, which now shows the current disks.";
-    /// Cleaning did not find a disk that the machine had.
+    /// Cleaning found fewer disks than the machine had, or than its BMC lists. It has erased the others.
     DisksMissing = "DISKS_MISSING",
-        "Check the disks and the ramdisk's drivers. If disks were removed or replaced, inspect the \
+        "Check the disks and the ramdisk's drivers. If a disk was removed, inspect the \
          node with the agent. If the machine is diskless, set `properties.expected_disks`.";
     /// A disk selected for a software RAID array is not empty.
     DiskInUse = "DISK_IN_USE",

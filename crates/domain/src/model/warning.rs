@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::FeatureLevel;
+
 /// The topic of a warning. A node has at most one warning per topic. The names are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -30,4 +32,18 @@ pub enum Topic {
     Ramdisk,
     /// The BMC's power state, or whether it responds, keeps changing.
     Flapping,
+    /// A disk has left the machine, or was out of reach, before a cleaning could erase it.
+    UnerasedDisks,
+}
+
+impl Topic {
+    /// The level from which a conductor can set such a warning.
+    #[must_use]
+    pub const fn feature_level(self) -> FeatureLevel {
+        if matches!(self, Self::UnerasedDisks) {
+            FeatureLevel::COUNTS_DISKS
+        } else {
+            FeatureLevel::SURVEYS_DISKS
+        }
+    }
 }

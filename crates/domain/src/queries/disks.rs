@@ -6,11 +6,14 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use crate::machine::State;
+use crate::machine::rules::cleaning::is_cleaned;
 use crate::machine::rules::expectation::plans_of;
 use crate::model::disks::{Hints, selected};
-use crate::model::node::{DeployInterface, Disk, DiskHints, Node, Step, StepStatus};
+use crate::model::node::{DeployInterface, Disk, DiskHints, Node, PlanKind, Step, StepStatus};
 use crate::model::survey::identity::{has_similar_size, id_hint, is_volume, stable_hints};
-use crate::model::survey::{DiskRules, Fate, RootRequest, Source, Survey, Work, plan};
+use crate::model::survey::{
+    DiskRules, Fate, KnownDisks, Purpose, RootRequest, Source, Survey, Work, plan,
+};
 use crate::model::{Invalid, Problem, Reason};
 
 /// The last survey, or else what the inventory shows. It informs a preview, and chooses no disk.
@@ -19,6 +22,36 @@ pub fn last_survey<'a>(state: &'a State, node: &Node) -> Cow<'a, Survey> {
     let from_inventory =
         || node.inventory.as_deref().map(Survey::from_inventory).unwrap_or_default();
     state.survey(node.id).map_or_else(|| Cow::Owned(from_inventory()), Cow::Borrowed)
+}
+
+/// What agents have seen of the node's disks.
+#[must_use]
+pub fn known(state: &State, node: &Node) -> KnownDisks {
+    let disks = &state.current_storage(node).disks;
+    let survey = disks.survey.as_deref().cloned();
+    let survey = survey.unwrap_or_else(|| last_survey(state, node).into_owned());
+    let erasure = state.last_erasure(node.id).filter(|_| disks.is_erased);
+    KnownDisks {
+        survey: if survey.source == Source::Bmc { Survey::default() } else { survey },
+        missing: disks.missing.clone(),
+        erased: erasure.map(|it| it.report.erasure.erased_disks()),
+    }
+}
+
+/// What is known once the running step has taken this survey.
+#[must_use]
+pub fn known_after(state: &State, node: &Node, survey: Survey) -> KnownDisks {
+    let purpose = match &node.plan {
+        Some(plan) if plan.kind == PlanKind::Inspect => Purpose::Inspection,
+        Some(plan) if plan.last_erasure().is_some() => Purpose::Erasure,
+        Some(_) | None => Purpose::Other,
+    };
+    let mut after = known(state, node).after(survey, purpose);
+    // No erase report would ever name them, and so end the list.
+    if purpose == Purpose::Inspection && !is_cleaned(state, node) {
+        after.missing.clear();
+    }
+    after
 }
 
 /// The node's rules. No volume is required, because only its BMC knows those of a controller.

@@ -17,7 +17,7 @@ use crate::model::node::{
 use crate::model::order::{Expectation, ExpectedOccupant, Part, Terms};
 use crate::model::rollout::RolloutSpec;
 use crate::model::survey::{
-    DiskPlan, DiskRules, Fate, Location, PreviewedDisks, Source, Survey, Work, plan,
+    DiskPlan, DiskRules, Fate, Location, PreviewedDisks, Shortfall, Source, Survey, Work, plan,
 };
 use crate::model::{FeatureLevel, Invalid, Problem, Reason, Rejection, Topic};
 
@@ -278,6 +278,7 @@ impl Preview {
             let mut arrays =
                 survey.disks.iter().flat_map(|it| &it.contents).flat_map(|it| &it.arrays);
             arrays.any(|it| it.name == **name)
+                || survey.listed.iter().any(|it| it.volume_name == **name)
         };
         for name in rules.policy.skip_volumes.iter().filter(|name| !is_listed(name)) {
             self.notes.push(format!(
@@ -319,10 +320,17 @@ impl Preview {
 
     /// The refusals that follow from what earlier boots have found, and not from the plan.
     fn note_earlier_failures(&mut self, state: &State, survey: &Survey, work: &Work) {
-        let is_counted =
-            DiskPolicy::of(&self.node.spec).is_ok_and(|it| it.expected_disks.is_some());
-        if work.others == Fate::Erased && !is_counted {
-            self.notes.extend(state.missing_disks(self.node.id).iter().map(|disk| {
+        let policy = DiskPolicy::of(&self.node.spec).unwrap_or_default();
+        let known = disks::known(state, &self.node);
+        if work.others == Fate::Erased && survey.source == Source::Agent {
+            let shortfall = Shortfall::of(&known.survey, &known.missing, &policy);
+            let missing = known.missing.iter().filter(|_| shortfall.count > 0);
+            let missing = missing.chain(shortfall.unseen.iter().map(|it| &it.disk));
+            let mut names: Vec<_> = missing.map(ToString::to_string).collect();
+            if names.is_empty() && shortfall.count > 0 {
+                names.push("a disk of properties.expected_disks".to_owned());
+            }
+            self.notes.extend(names.iter().map(|disk| {
                 format!("{disk} was missing; unless it is back, the order stops with DISKS_MISSING")
             }));
         }

@@ -1,27 +1,21 @@
 //! The erase steps: the agent erases, and the conductor judges and records its report.
 
-use std::time::Duration;
-
 use bessemer_domain::Reason;
+use bessemer_domain::model::Topic;
 use bessemer_domain::model::erasure::{Erasure, Level, Medium, Outcome, describe_failures};
-use bessemer_domain::model::node::{
-    DiskPolicy, ErasedDevice, HardwareType, Node, Step, StepResult,
-};
+use bessemer_domain::model::node::{DiskPolicy, ErasedDevice, Node, Plan, Step, StepResult};
 use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::survey::{Source, account_for};
-
+use bessemer_domain::model::survey::{KnownDisks, ListedMedium, Shortfall, Source, account};
+use bessemer_domain::queries::disks;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{EraseDevicesMetadataTask, EraseDevicesTask, EraseReport};
 use bessemer_wire::erasure::medium_from_proto;
 
 use super::context::{Context, bmc, node_of, observe, read};
-use super::job::{AttemptError, Failure, Job};
-use super::{agent_task, read_back, survey};
-use crate::bmc::hidden::unreported;
-use crate::bmc::storage::Storage;
-
-const STORAGE_TIMEOUT: Duration = Duration::from_secs(30);
+use super::job::{Failure, Job};
+use super::{agent_task, boot_agent, read_back, survey, view};
+use crate::bmc::storage::media_of;
 
 pub(super) async fn metadata(
     context: &Context,
@@ -29,16 +23,13 @@ pub(super) async fn metadata(
     resume: bool,
 ) -> Result<StepResult, Failure> {
     let task = EraseDevicesMetadataTask { disk_policy: None, reports_failures: true };
-    let erased = Box::pin(perform(context, job, resume, Task::EraseDevicesMetadata(task)));
-    let (erased, storage) = tokio::join!(erased, Box::pin(storage(context, job, None)));
-    let (report, mut erasure) = erased?;
+    let (report, erasure) =
+        Box::pin(perform(context, job, resume, Task::EraseDevicesMetadata(task))).await?;
     // The agent's own failures are errors of a read or a write.
     let has_failed = describe_failures(&erasure.media).is_some();
-    complete(context, job, &report, &mut erasure, storage)?;
-    let failures = describe_failures(&erasure.media);
-    observe(context, job, Observation::Erased(job.plan, erasure)).await?;
     let reason = if has_failed { Reason::DiskIo } else { Reason::EraseIncomplete };
-    failures.map_or(Ok(StepResult::Erased(report.devices)), |it| Err(Failure::new(reason, it)))
+    Box::pin(conclude(context, job, erasure, reason)).await?;
+    Ok(StepResult::Erased(report.devices))
 }
 
 pub(super) async fn devices(
@@ -66,20 +57,7 @@ pub(super) async fn devices(
     {
         *medium = medium.clone().with(Outcome::Failed, "its technique is below the minimum level");
     }
-    let storage = Box::pin(storage(context, job, policy.minimum_level)).await;
-    if let Some(cause) = complete(context, job, &report, &mut erasure, storage)? {
-        read_back::not_verified(context, job, &cause).await?;
-    }
-    let failures = describe_failures(&erasure.media);
-    let skipped = erasure.media.iter().filter(|it| it.outcome == Outcome::Skipped);
-    let skipped: Vec<_> = skipped.map(|it| it.device.as_str()).collect();
-    if !skipped.is_empty() {
-        read_back::note(context, job, format!("skipped {}", skipped.join(", "))).await?;
-    }
-    observe(context, job, Observation::Erased(job.plan, erasure)).await?;
-    if let Some(message) = failures {
-        return Err(Failure::new(Reason::EraseIncomplete, message));
-    }
+    Box::pin(conclude(context, job, erasure, Reason::EraseIncomplete)).await?;
     check_arrays(&node, &report)?;
     let erased = report.erased.into_iter().map(|it| ErasedDevice {
         device: it.device,
@@ -91,80 +69,113 @@ pub(super) async fn devices(
     Ok(StepResult::ErasedDevices(erased.collect()))
 }
 
-/// The drives that a Redfish BMC lists. Some BMCs always answer this request with a server error.
-/// Without a minimum level the answer only completes the report, so the step does not wait for it
-/// until its deadline, and the erasure of metadata asks only once.
-async fn storage(context: &Context, job: &Job, minimum: Option<Level>) -> Result<Storage, Failure> {
-    if !node_of(context, job)?.spec.hardware_type().is_some_and(HardwareType::is_redfish) {
-        return Ok(Storage::default());
-    }
-    let read = async {
-        let bmc = bmc(context, job)?;
-        let listed = if job.step == Step::EraseDevices {
-            job.retry(|| bmc.storage()).await?
-        } else {
-            let failure =
-                |error| Failure::new(Reason::Hardware, AttemptError::from(error).into_message());
-            bmc.storage().await.map_err(failure)?
-        };
-        Ok(Storage { volumes: listed.volumes, drives: listed.drives })
-    };
-    if minimum.is_some() {
-        return read.await;
-    }
-    tokio::time::timeout(STORAGE_TIMEOUT, read).await.map_err(|_| {
-        let cause =
-            job.last_error().unwrap_or_else(|| "the BMC did not list them in time".to_owned());
-        Failure::new(Reason::Hardware, cause)
-    })?
-}
-
-/// Adds the disks of earlier surveys and of the BMC that the agent has not reported. Returns the
-/// cause if the BMC's are unknown.
-fn complete(
+/// Completes and records the report. A medium that has failed fails the step for this `reason`. A
+/// missing one fails the plan's last erasure, so that the others are erased first.
+async fn conclude(
     context: &Context,
     job: &Job,
-    report: &EraseReport,
-    erasure: &mut Erasure,
-    storage: Result<Storage, Failure>,
-) -> Result<Option<String>, Failure> {
-    let (absent, policy) = read(context, job, |state, node| {
-        // An older agent reports an array in place of its disks.
-        let is_surveyed =
-            state.remaining_survey(node.id).is_some_and(|it| it.source == Source::Agent);
-        let known = if is_surveyed && is_detailed(report) {
-            survey::known(state, node)
-        } else {
-            Vec::new()
-        };
-        (
-            account_for(&known, state.missing_disks(node.id), &erasure.media),
-            DiskPolicy::of(&node.spec),
-        )
-    })?;
-    let present = erasure.media.len();
-    erasure.media.extend(absent);
-    let cause = match storage {
-        // Without a list of the agent's, nothing shows which drives it has not seen.
-        Ok(_) if erasure.media.is_empty() && !is_detailed(report) => return Ok(None),
-        Ok(storage) => {
-            erasure.media.extend(unreported(&storage, &policy?, erasure, present));
+    mut erasure: Erasure,
+    reason: Reason,
+) -> Result<(), Failure> {
+    let node = node_of(context, job)?;
+    let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;
+    let mut policy = read(context, job, |state, node| state.disk_policy(node))??;
+    let mut known = read(context, job, disks::known)?;
+    let is_stale = read(context, job, |state, node| state.survey(node.id).is_none())?;
+    // A disk may have come back since the boot.
+    if session.surveys_disks && (is_stale || !known.missing.is_empty()) {
+        let later = view::refresh(context, job, &session, None).await?;
+        if is_stale || later.missing.len() < known.missing.len() {
+            known = later;
+        }
+    }
+    let unknown = add_listing(context, job, &mut known, erasure.minimum_level).await?;
+    // Other agents report no disks in a cleaning, and nothing shows which ones they have missed.
+    let is_current = !session.is_python_agent
+        && (session.surveys_disks
+            || (!known.survey.is_outdated && !node.disks().is_empty())
+            || !is_stale);
+    let mut shortfall = Shortfall::default();
+    if is_current {
+        if known.survey.present().is_empty()
+            && !super::disks::may_be_diskless(context, &node, &session)
+        {
+            policy.expected_disks.get_or_insert(1);
+        }
+        shortfall = view::shortfall(context, &node, &known, &policy);
+    } else {
+        known.survey.source = Source::PythonAgent;
+        known.survey.listed.retain(|_| !erasure.media.is_empty());
+    }
+    let account = account(&known, &shortfall, &policy, &erasure);
+    erasure.media.extend(account.present.into_iter().chain(unknown));
+    let failures = describe_failures(&erasure.media);
+    erasure.media.extend(account.absent);
+    let skipped = erasure.media.iter().filter(|it| it.outcome == Outcome::Skipped);
+    let skipped: Vec<_> = skipped.map(|it| it.device.as_str()).collect();
+    if job.step == Step::EraseDevices && !skipped.is_empty() {
+        read_back::note(context, job, format!("skipped {}", skipped.join(", "))).await?;
+    }
+    observe(context, job, Observation::Erased(job.plan, erasure)).await?;
+    survey::warn(context, job, Topic::UnerasedDisks, account.warning).await?;
+    let is_last = node.plan.as_ref().and_then(Plan::last_erasure) == Some(job.index);
+    match (failures, account.failure) {
+        (Some(message), _) => Err(Failure::new(reason, message)),
+        (None, Some(problem)) if is_last => Err(problem.into()),
+        (None, _) => Ok(()),
+    }
+}
+
+/// Asks the BMC again if the survey lacks its list. Returns the report's entry if that fails.
+async fn add_listing(
+    context: &Context,
+    job: &Job,
+    known: &mut KnownDisks,
+    minimum: Option<Level>,
+) -> Result<Option<Medium>, Failure> {
+    let is_listed = !known.survey.listed.is_empty() && known.survey.source != Source::PythonAgent;
+    if is_listed || !view::has_listing(&*node_of(context, job)?) {
+        return Ok(None);
+    }
+    let cause = match Box::pin(listing(context, job, minimum)).await {
+        Ok(listed) => {
+            known.survey.listed = listed;
             return Ok(None);
         }
         Err(failure) => format!("the drives of RAID controllers are unknown: {}", failure.message),
     };
-    let mut medium = match erasure.minimum_level {
-        Some(_) => Medium::default().with(
-            Outcome::Failed,
-            format!(
-                "{cause}. A minimum level needs that list; let the BMC's account read the storage"
-            ),
-        ),
-        None => Medium::default().with(Outcome::Unknown, &cause),
+    if job.step == Step::EraseDevices {
+        read_back::not_verified(context, job, &cause).await?;
+    }
+    let remedy = "A minimum level needs that list; let the BMC's account read the storage";
+    let mut medium = match minimum {
+        Some(_) => Medium::default().with(Outcome::Failed, format!("{cause}. {remedy}")),
+        None => Medium::default().with(Outcome::Unknown, cause),
     };
     medium.device = "RAID controllers".into();
-    erasure.media.push(medium);
-    Ok(Some(cause))
+    Ok(Some(medium))
+}
+
+/// Without a minimum level the step does not wait for the list until its deadline, and the erasure
+/// of metadata asks only once.
+async fn listing(
+    context: &Context,
+    job: &Job,
+    minimum: Option<Level>,
+) -> Result<Vec<ListedMedium>, Failure> {
+    if job.step != Step::EraseDevices {
+        return view::try_listing(context, job).await;
+    }
+    let bmc = bmc(context, job)?;
+    let read = async { Ok(media_of(&job.retry(|| bmc.storage()).await?)) };
+    if minimum.is_some() {
+        return read.await;
+    }
+    tokio::time::timeout(view::LISTING_TIMEOUT, read).await.map_err(|_| {
+        let cause =
+            job.last_error().unwrap_or_else(|| "the BMC did not list them in time".to_owned());
+        Failure::new(Reason::Hardware, cause)
+    })?
 }
 
 async fn perform(

@@ -55,6 +55,7 @@ mod universal;
 mod update;
 mod vacancy;
 mod verify;
+mod view;
 mod volumes;
 
 pub(crate) use context::{Context, Settings};

@@ -169,7 +169,6 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
         }
         StepKind::TearDownInspection => standby::keep_or_power_off(context, job).await,
         StepKind::TearDownAgent | StepKind::TearDownService => {
-            survey::after_new_volumes(context, job, resume).await?;
             agent_task::sync(context, job, resume).await?;
             Box::pin(playbook::shut_down(context, job)).await?;
             hardware::power_off(context, job).await
@@ -177,10 +176,7 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
         StepKind::WaitForBoot(seconds) => first_boot::wait(context, job, seconds).await,
         StepKind::BootRamdisk => ramdisk::boot(context, job).await,
         StepKind::TearDown => ramdisk::tear_down(context, job).await,
-        StepKind::TearDownRescue | StepKind::PowerOff(_) => {
-            survey::after_new_volumes(context, job, resume).await?;
-            hardware::power_off(context, job).await
-        }
+        StepKind::TearDownRescue | StepKind::PowerOff(_) => hardware::power_off(context, job).await,
         StepKind::BootInstance => hardware::boot_instance(context, job).await,
         StepKind::Firmware(step) => firmware::run(context, job, step, resume).await,
         StepKind::Plugin(step) => plugin::run(context, job, step).await,

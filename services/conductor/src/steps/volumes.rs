@@ -1,21 +1,21 @@
 //! Controller RAID, which the BMC configures.
 
+use bessemer_domain::Reason;
 use bessemer_domain::model::node::{
-    ApplyRaid, Disk, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
+    ApplyRaid, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
 };
 use bessemer_domain::model::progress::Checkpoint;
 use bessemer_domain::model::survey::identity::{has_similar_size, have_same_id};
 use bessemer_domain::queries::disks;
-use bessemer_domain::{FeatureLevel, Reason, State};
 use bessemer_hardware::{StagedTask, Volume, WantedVolume};
 use serde_json::json;
 
 use super::context::{Context, bmc, node_of};
 use super::job::{AttemptError, Failure, Job};
+use super::view::{self, Wanted};
 use super::{boot_agent, checkpoint, protection, read_back, restart, survey};
 use crate::bmc::identity::BmcError;
 use crate::bmc::storage::disk_of;
-use crate::bmc::volume_change::VolumeChange;
 
 pub(super) async fn delete(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     configure(context, job, true, &[]).await
@@ -115,7 +115,7 @@ async fn configure(
             state.node(job.node).is_some_and(|node| node.machine.volumes.len() != after.len())
         });
     if has_changed {
-        Box::pin(follow_change(context, job, &before, deletes, needs_restart)).await?;
+        Box::pin(follow_change(context, job, needs_restart)).await?;
     }
     Ok(StepResult::Volumes(Volumes {
         volumes: after.into_iter().map(recorded).collect(),
@@ -124,26 +124,17 @@ async fn configure(
     }))
 }
 
-/// Updates the known disks, and lets the agent see the new ones. `before` is from [`describe`].
-async fn follow_change(
-    context: &Context,
-    job: &Job,
-    before: &[String],
-    deletes: bool,
-    needs_restart: bool,
-) -> Result<(), Failure> {
-    let works_later = agent_works_later(context, job)?;
-    if works_later && needs_restart {
-        boot_agent::booted(context, job).await?;
-    }
-    if context.cluster.replica.look(State::feature_level) < FeatureLevel::SURVEYS_DISKS {
+/// Lets the agent see the new volumes, if a later step needs it to.
+async fn follow_change(context: &Context, job: &Job, needs_restart: bool) -> Result<(), Failure> {
+    if !agent_works_later(context, job)? {
         return Ok(());
     }
-    let earlier = before.as_chunks().0.iter().filter_map(described_disk).collect();
-    let change = VolumeChange { earlier, deletes, after: protection::storage(context, job).await? };
-    survey::keep_unaffected(context, job, &change).await?;
-    if works_later {
-        super::disks::wait_after_reboot(context, job).await?;
+    let session = match needs_restart {
+        true => boot_agent::booted(context, job).await?,
+        false => boot_agent::connected(context, job, context.settings.limits.silence()).await?,
+    };
+    if session.surveys_disks {
+        view::refresh(context, job, &session, Some(&Wanted::default())).await?;
     }
     Ok(())
 }
@@ -201,14 +192,6 @@ async fn delete_unprotected(
 fn describe(volumes: &[Volume]) -> Vec<String> {
     let values = volumes.iter().flat_map(|it| [json!(hints(it)), json!(recorded(it.clone()))]);
     values.map(|value| value.to_string()).collect()
-}
-
-/// The size and WWN of a volume, from its two entries of [`describe`].
-fn described_disk([hints, volume]: &[String; 2]) -> Option<Disk> {
-    let hints: JsonMap = serde_json::from_str(hints).ok()?;
-    let wwn = hints.values().find_map(|it| it.as_str()).unwrap_or_default().to_owned();
-    let RaidVolume { size_bytes, .. } = serde_json::from_str(volume).ok()?;
-    Some(Disk { size_bytes, wwn, ..Disk::default() })
 }
 
 /// Sends a request until no change is `left`, with a restart whenever the controller stages one.
@@ -299,8 +282,9 @@ async fn root_hints(context: &Context, job: &Job, root: &Volume) -> Result<JsonM
         return Ok(hints(root));
     }
     let gib = root.disk.size_bytes >> 30;
-    let visible = protection::storage(context, job).await?.visible();
-    if visible.iter().filter(|disk| disk.size_bytes >> 30 == gib).count() == 1 {
+    let listed = view::listing(context, job).await?;
+    let visible = listed.iter().filter(|it| !listed.iter().any(|volume| volume.is_on(it)));
+    if visible.filter(|it| it.disk.size_bytes >> 30 == gib).count() == 1 {
         return Ok(hints(root));
     }
     let message = format!(

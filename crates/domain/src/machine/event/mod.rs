@@ -612,7 +612,7 @@ pub enum Event {
     DisksSurveyed {
         /// The disks, and their contents.
         survey: Arc<crate::model::survey::Survey>,
-        /// The disks of earlier surveys that are absent, and that a cleaning must still find.
+        /// The disks of earlier surveys that are absent, and were not erased.
         missing: Vec<Disk>,
         /// The fate of each disk in the running order; empty if that changes none.
         fates: Vec<crate::model::survey::Assignment>,

@@ -1,12 +1,14 @@
 //! Converts a record of feature level 7 or lower. Every member must get the same result.
 
+use std::sync::Arc;
+
 use super::{Storage as Old, root_disk};
 use crate::machine::State;
 use crate::machine::record::deployment::DeploymentParts;
 use crate::machine::record::disks::Disks;
 use crate::machine::record::system::{Installed, Origin, System};
 use crate::machine::record::{Storage, StorageRecord};
-use crate::model::node::{Deployment, Node};
+use crate::model::node::{Deployment, DiskPolicy, Node};
 use crate::model::survey::{Home, Place, Writer};
 
 /// `state` is still at the old level.
@@ -19,15 +21,24 @@ pub(crate) fn convert(state: &State, node: &Node) -> Storage {
         url_secrets: old.system.url_secrets.clone(),
     };
     let system = if old.is_from_backup() { System::Restored(Box::new(system)) } else { system };
-    Storage { disks: disks(old), system, deployment }
+    Storage { disks: disks(old, state, node), system, deployment }
 }
 
-fn disks(old: &Old) -> Disks {
+fn disks(old: &Old, state: &State, node: &Node) -> Disks {
     let old = old.disks.clone();
+    let mut survey = old.survey.or(old.unaffected);
+    if let Some(survey) = survey.as_mut().filter(|_| !old.missing.is_empty()) {
+        // These levels kept the inventory while it had more disks than a survey.
+        let had = DiskPolicy::default().disks_to_find(node) as usize;
+        let fewer = had.saturating_sub(survey.present().len());
+        let count = if survey.is_outdated { usize::MAX } else { fewer };
+        Arc::make_mut(survey).missing_count = count.min(old.missing.len());
+    }
     Disks {
         protected: old.protected,
         await_confirmation: old.await_confirmation,
-        survey: old.survey.or(old.unaffected),
+        survey,
+        is_erased: state.last_erasure(node.id).is_some_and(|it| !it.is_outdated),
         missing: old.missing,
         previewed: old.previewed,
     }

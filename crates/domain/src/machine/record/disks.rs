@@ -5,7 +5,9 @@ use std::sync::Arc;
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::disks::{Hints, has_operator, selected};
-use crate::model::node::{Disk, DiskHints, DiskPolicy, Node, NodeSpec, ProvisionState, StepResult};
+use crate::model::node::{
+    Disk, DiskHints, DiskPolicy, Node, NodeSpec, ProvisionState, Step, StepResult,
+};
 use crate::model::progress::Checkpoint;
 use crate::model::survey::{PreviewedDisks, Source, Survey};
 
@@ -18,8 +20,10 @@ pub(crate) struct Disks {
     pub(crate) await_confirmation: bool,
     /// The last survey.
     pub(crate) survey: Option<Arc<Survey>>,
-    /// The disks of earlier surveys that it lacks.
+    /// The disks of earlier surveys that it lacks, until an erase report has named them.
     pub(crate) missing: Vec<Disk>,
+    /// Whether no system has had the machine since its disks were last erased.
+    pub(crate) is_erased: bool,
     /// The fates to which the running order is held.
     pub(crate) previewed: Option<Box<PreviewedDisks>>,
 }
@@ -65,6 +69,14 @@ impl Disks {
             _ => {}
         }
         let state = change.state_after(node);
+        if change.completes_erasure(node) {
+            self.survey.iter_mut().for_each(|it| Arc::make_mut(it).missing_count = 0);
+            self.missing.clear();
+            self.is_erased = true;
+        }
+        let starts_system =
+            |it: &Step| it.writes_system() || matches!(it, Step::BootInstance | Step::BootRamdisk);
+        self.is_erased &= !state.has_system() && !change.step(node).is_some_and(starts_system);
         self.await_confirmation &= state.is_transient();
         // A cleaning that leads into a deployment passes `available`.
         let continues = state == ProvisionState::Available && node.deployment.is_some();

@@ -110,6 +110,7 @@ impl StorageRecord for Storage {
 
     fn mark_restored(&mut self, node: &Node) {
         self.system = std::mem::take(&mut self.system).restored(node);
+        self.disks.is_erased = false;
     }
 
     fn disks(&self) -> DiskFacts<'_> {

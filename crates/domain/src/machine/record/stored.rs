@@ -139,6 +139,9 @@ pub struct StoredParts {
     /// The system on the machine, from feature level 8.
     #[serde(skip_serializing_if = "System::is_default")]
     pub(super) system: System,
+    /// Whether no system has had the machine since its disks were last erased.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_erased: bool,
 }
 
 /// Converts a record to its stored fields and back. The pattern has no `..`, so a new field does
@@ -163,7 +166,7 @@ stored_as! {
     Storage,
     [
         protected_disks, expects_disks, survey, missing_disks, previewed_disks, system, root_disk,
-        source_checksum, url_secrets
+        source_checksum, url_secrets, is_erased
     ],
     Storage {
         disks: Disks {
@@ -171,6 +174,7 @@ stored_as! {
             await_confirmation: expects_disks,
             survey,
             missing: missing_disks,
+            is_erased,
             previewed: previewed_disks,
         },
         system,

@@ -32,6 +32,10 @@ fn is_ended_by(topic: Topic, node: &Node, change: &NodeChange<'_>) -> bool {
         Topic::Handover => is_removed,
         Topic::Boot => matches!(event, Event::DeploymentCleared {}),
         Topic::UncleanedDisks => matches!(event, Event::ErasureRecorded { .. }),
-        Topic::IdleTimeout | Topic::Drivers | Topic::Ramdisk | Topic::Flapping => false,
+        Topic::IdleTimeout
+        | Topic::Drivers
+        | Topic::Ramdisk
+        | Topic::Flapping
+        | Topic::UnerasedDisks => false,
     }
 }

@@ -49,14 +49,14 @@ fn normalized(id: &str) -> Option<String> {
     (!is_filler && !PLACEHOLDERS.contains(&id.as_str())).then_some(id)
 }
 
-fn wwn(disk: &Disk) -> Option<String> {
+pub(super) fn wwn(disk: &Disk) -> Option<String> {
     let wwn = disk.wwn.trim().to_ascii_lowercase();
     let digits = ["0x", "naa.", "eui."].iter().find_map(|prefix| wwn.strip_prefix(prefix));
     normalized(digits.unwrap_or(&wwn))
 }
 
 /// udev gives a SCSI disk its WWN as the serial number, which says nothing about the real one.
-fn serial(disk: &Disk) -> Option<String> {
+pub(super) fn serial(disk: &Disk) -> Option<String> {
     let serial = normalized(&disk.serial)?;
     let is_wwn = wwn(disk).is_some_and(|wwn| wwn.len() >= 16 && serial.contains(&wwn));
     (!is_wwn).then_some(serial)
@@ -119,7 +119,7 @@ fn contradicts(earlier: &Disk, now: &Disk) -> bool {
         || is_array(earlier) != is_array(now)
 }
 
-fn has_same_own_id(disk: &Disk, earlier: &[Disk], other: &Disk, now: &[Disk]) -> bool {
+pub(super) fn has_same_own_id(disk: &Disk, earlier: &[Disk], other: &Disk, now: &[Disk]) -> bool {
     IDS.iter().any(|id| own(*id, disk, earlier).is_some_and(|it| own(*id, other, now) == Some(it)))
 }
 
@@ -196,16 +196,6 @@ pub fn pair(earlier: &[Disk], now: &[Disk]) -> Vec<Option<usize>> {
 pub fn missing(earlier: &[Disk], now: &[Disk]) -> Vec<Disk> {
     let pairs = earlier.iter().zip(pair(earlier, now));
     pairs.filter(|(_, index)| index.is_none()).map(|(disk, _)| disk.clone()).collect()
-}
-
-/// The disks that `disk` may be, in the listing of the other one of BMC and agent: that with its
-/// id, or else all of its size. BMCs round sizes, and spell models differently.
-#[must_use]
-pub fn counterparts(disk: &Disk, others: &[Disk]) -> Vec<usize> {
-    let indexes = 0..others.len();
-    let by_id = |index: &usize| has_same_own_id(disk, &[], &others[*index], others);
-    let by_size = |index: &usize| has_similar_size(&others[*index], disk);
-    indexes.clone().find(by_id).map_or_else(|| indexes.filter(by_size).collect(), |it| vec![it])
 }
 
 /// Whether an id of the two agrees. `None` if they have none of the same kind and form.

@@ -1,24 +1,37 @@
 //! A machine's storage as one boot has found it, and the rules that decide what happens to each
 //! disk. The preview, the conductor and the agent all use these rules.
+//!
+//! | module | rule |
+//! |---|---|
+//! | `view` | one join gives each medium of the BMC the set of devices that it may be |
+//! | `count` | a machine is complete unless it has fewer disks than it had, or than its BMC lists |
+//! | `protection` | a protected volume protects its whole set |
+//! | `home`, `root` | a system goes to its own disk, to one that the request names, or to a blank one |
+//! | `account` | a cleaning erases what is present, and names what is not |
 
 mod account;
+mod count;
 mod hints;
 mod home;
 pub mod identity;
 mod plan;
 mod previewed;
+pub mod protection;
 mod root;
+mod view;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::account::{account_for, uncleaned};
+pub use self::account::{Account, account, uncleaned};
+pub use self::count::{KnownDisks, Purpose, Shortfall};
 pub use self::hints::Selector;
 pub use self::home::{Home, Place, Writer};
 pub use self::plan::{Assignment, DiskPlan, DiskRules, Fate, Work, plan};
 pub use self::previewed::{PreviewedDisks, ShownDisk};
 pub use self::root::{Replaced, RootRequest};
+pub use self::view::{ListedMedium, MediumKind, View, join};
 use crate::model::node::{Disk, Inventory};
 
 /// The storage media of a machine. Device names are valid only for the boot that made it.
@@ -32,9 +45,19 @@ pub struct Survey {
     /// The physical media, and the software arrays that run on them.
     pub disks: Vec<SurveyedDisk>,
     /// Whether ironic-python-agent has since failed to find a disk as it is listed here, or a RAID
-    /// step has reduced the list to the disks that it has not changed.
+    /// step has changed the volumes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_outdated: bool,
+    /// The drives and volumes that the BMC lists. Empty if it has given no list.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub listed: Vec<ListedMedium>,
+    /// How many disks fewer the machine has than it had since its last cleaning or inspection.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub missing_count: usize,
+}
+
+const fn is_zero(count: &usize) -> bool {
+    *count == 0
 }
 
 /// The origin of a survey.
@@ -211,7 +234,7 @@ impl Survey {
     pub fn from_inventory(inventory: &Inventory) -> Self {
         let source = if inventory.is_from_bmc() { Source::Bmc } else { Source::Inventory };
         let disks = inventory.disks.iter().cloned().map(SurveyedDisk::unexamined).collect();
-        Self { source, disks, is_outdated: false }
+        Self { source, disks, ..Self::default() }
     }
 
     /// The media that a cleaning must account for: not arrays, and not the BMC's, which come and
@@ -256,6 +279,13 @@ impl SurveyedDisk {
     #[must_use]
     pub const fn is_usable(&self) -> bool {
         matches!(self.access, Access::Writable | Access::Locked) && self.disk.size_bytes > 0
+    }
+
+    /// Whether it is a working medium that is built into the machine.
+    pub(crate) fn is_fixed(&self) -> bool {
+        self.location == Location::Local
+            && ![Bus::Md, Bus::Usb].contains(&self.bus)
+            && self.disk.size_bytes > 0
     }
 
     /// Whether it is known to hold nothing.

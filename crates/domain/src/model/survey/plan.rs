@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::protection::{DeviceRules, for_devices};
 use super::root::{self, RootRequest};
 use super::{Location, Selector, Survey, SurveyedDisk, list};
 use crate::model::disks::Hints;
@@ -129,7 +130,8 @@ pub(super) struct DiskFlags {
 /// Decides what `work` does to each disk.
 #[must_use]
 pub fn plan(survey: &Survey, rules: &DiskRules, work: &Work) -> DiskPlan {
-    let mut refusals = Vec::new();
+    let DeviceRules { rules, doubt } = &for_devices(survey, rules);
+    let mut refusals = Vec::from_iter(doubt.clone());
     let flags = disk_flags(survey, rules, &mut refusals);
     let root = work.root.as_ref().map(|request| root::choose(survey, &flags, request));
     let root = root.and_then(|chosen| chosen.map_err(|it| refusals.push(it)).ok());

@@ -2,8 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::identity::{counterparts, id_hint, is_array, pair};
-use super::{DiskPlan, Fate, Location, Source, Survey};
+use super::identity::{id_hint, is_array, pair};
+use super::{
+    DiskPlan, Fate, ListedMedium, Location, MediumKind, Source, Survey, SurveyedDisk, join,
+};
 use crate::model::node::Disk;
 use crate::model::{Problem, Reason};
 
@@ -81,7 +83,7 @@ impl PreviewedDisks {
         let pairs = pair(&shown, &now.plain_disks());
         for (index, ShownDisk { disk, fate }) in now.disks.iter().enumerate() {
             let earlier = match self.source {
-                Source::Bmc => counterparts(disk, &shown),
+                Source::Bmc => self.listed_as(disk),
                 Source::Agent | Source::Inventory | Source::PythonAgent => {
                     pairs.iter().position(|it| *it == Some(index)).into_iter().collect()
                 }
@@ -100,6 +102,20 @@ impl PreviewedDisks {
             Some((disk, _)) => Err(changed(disk, "it is missing")),
             None => Ok(()),
         }
+    }
+
+    /// The BMC's disks that a disk of the agent may be. The preview does not say which of them are
+    /// volumes, whose serial numbers differ from the agent's.
+    fn listed_as(&self, disk: &Disk) -> Vec<usize> {
+        let device = [SurveyedDisk::unexamined(disk.clone())];
+        let matches = |kind| {
+            let listed = self.disks.iter().map(|it| ListedMedium::new("", it.disk.clone(), kind));
+            let listed: Vec<_> = listed.collect();
+            let view = join(&listed, &device);
+            (0..listed.len()).filter(|it| !view.media[*it].1.devices.is_empty()).collect::<Vec<_>>()
+        };
+        let drives = matches(MediumKind::Drive);
+        if drives.is_empty() { matches(MediumKind::Volume) } else { drives }
     }
 
     /// Whether the preview's source does not list such a disk.

@@ -1,7 +1,7 @@
 //! An erase report and a preview are compared with the machine.
 
-use bessemer_domain::model::erasure::{Medium, Outcome};
-use bessemer_domain::model::survey::{PreviewedDisks, account_for, uncleaned};
+use bessemer_domain::model::erasure::{Erasure, Level, Medium, Outcome};
+use bessemer_domain::model::survey::{PreviewedDisks, account, uncleaned};
 
 use super::*;
 
@@ -9,12 +9,67 @@ fn erased(disk: &Disk) -> Medium {
     Medium::of(disk).with(Outcome::Erased, "")
 }
 
+/// The entries that a report gains when the agent has erased these disks.
+fn added(known: &KnownDisks, done: &[Disk], minimum: Option<Level>) -> Vec<String> {
+    let mut erasure = Erasure::default();
+    erasure.minimum_level = minimum;
+    erasure.media.extend(done.iter().map(erased));
+    let policy = DiskPolicy::default();
+    let shortfall = Shortfall::of(&known.survey, &known.missing, &policy);
+    let account = account(known, &shortfall, &policy, &erasure);
+    let media = account.present.iter().chain(&account.absent);
+    media.map(|it| format!("{} {}", it.device.replace("/dev/", ""), it.outcome.as_str())).collect()
+}
+
+/// The entries for the BMC's media, with a minimum level.
+fn of_bmc(listed: &[ListedMedium], seen: &[(&str, u64)]) -> Vec<String> {
+    let survey = listing(listed, seen.iter().map(|(serial, gib)| blank("sda", *gib, serial)));
+    added(&seen_in_turn([survey.clone()]), &survey.present(), Some(Level::Clear))
+}
+
 #[test]
-fn known_disk_that_the_report_lacks_has_failed_unless_the_operator_accepted_it() {
-    let known = [disk("sda", 8, "A"), disk("sdb", 8, "B"), disk("sdc", 8, "C")];
-    let added = account_for(&known, &known[2..], &[erased(&disk("sdb", 8, "A"))]);
-    let added: Vec<_> = added.iter().map(|it| (it.serial.as_str(), it.outcome)).collect();
-    assert_eq!(added, [("B", Outcome::Failed), ("C", Outcome::Skipped)]);
+fn report_names_each_disk_that_has_left() {
+    let before = survey([data("sda", 8, "A"), data("sdb", 8, "B")]);
+    let replaced = survey([data("sda", 8, "A"), blank("sdc", 8, "C")]);
+    let pulled = survey([data("sda", 8, "A")]);
+    let done = replaced.present();
+    assert_eq!(added(&seen_in_turn([before.clone(), replaced]), &done, None), ["sdb skipped"]);
+    assert_eq!(added(&seen_in_turn([before.clone(), pulled]), &done[..1], None), ["sdb failed"]);
+    // It has disappeared during the erasure.
+    assert_eq!(added(&seen_in_turn([before]), &done[..1], None), ["sdb failed"]);
+}
+
+#[test]
+fn drive_is_hidden_unless_a_device_has_its_serial_number_in_some_form() {
+    let listed = [drive("Z1Z0ABCD", 48)];
+    for disk in [("", 48), ("Z1Z0ABCD", 40), ("Model_Z1Z0ABCD", 48), ("Z1Z0ABCD0000C4123XYZ", 48)] {
+        assert_eq!(of_bmc(&listed, &[disk]), [""; 0], "{disk:?}");
+    }
+    assert_eq!(of_bmc(&listed, &[("OTHER", 48)]), ["Z1Z0ABCD failed"]);
+}
+
+#[test]
+fn drive_under_two_controllers_is_added_once() {
+    let again = with(drive("FREE", 48), |it| it.controller.push('B'));
+    assert_eq!(of_bmc(&[drive("FREE", 48), again], &[]), ["FREE failed"]);
+}
+
+#[test]
+fn volume_is_hidden_unless_the_agent_sees_it_or_all_of_its_drives() {
+    let on = |drives| [volume("os", 30, drives), drive("DISK-A", 32), drive("DISK-B", 32)];
+    let mirror = on(&["DISK-A", "DISK-B"]);
+    let drives = [("DISK-A", 32), ("DISK-B", 32)];
+    assert_eq!(of_bmc(&mirror, &[("", 30)]), ["DISK-A unknown", "DISK-B unknown"]);
+    assert_eq!(of_bmc(&mirror, &drives), [""; 0]);
+    assert_eq!(of_bmc(&mirror, &drives[..1]), ["os failed", "DISK-B unknown"]);
+    assert_eq!(of_bmc(&on(&[]), &[("", 30)]), ["DISK-A unknown", "DISK-B unknown"]);
+}
+
+#[test]
+fn hot_spare_is_reported_and_is_not_taken_for_a_mirror_of_its_size() {
+    let spare = with(drive("SPARE", 8), |it| it.kind = MediumKind::Spare);
+    let listed = [spare, drive("FREE", 8), drive("USED", 8), volume("os", 8, &["USED"])];
+    assert_eq!(of_bmc(&listed, &[("", 8)]), ["SPARE skipped", "FREE failed", "USED unknown"]);
 }
 
 #[test]

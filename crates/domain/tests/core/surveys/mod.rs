@@ -1,16 +1,18 @@
 //! The rules that decide what happens to each disk.
 
 mod accounting;
+mod count;
 mod fates;
 mod identity;
 mod orders;
+mod protection;
 mod root_disk;
 
 use bessemer_domain::model::disks::Hints;
-use bessemer_domain::model::node::Disk;
+use bessemer_domain::model::node::{Disk, DiskPolicy};
 use bessemer_domain::model::survey::{
-    ArrayId, Bus, Contents, DiskPlan, DiskRules, Fate, RootRequest, Source, Survey, SurveyedDisk,
-    Work, plan,
+    ArrayId, Bus, Contents, DiskPlan, DiskRules, Fate, KnownDisks, ListedMedium, MediumKind,
+    Purpose, RootRequest, Shortfall, Source, Survey, SurveyedDisk, Work, plan,
 };
 
 pub(crate) use self::orders::scenario;
@@ -69,6 +71,29 @@ fn survey(disks: impl IntoIterator<Item = SurveyedDisk>) -> Survey {
         it.source = Source::Agent;
         it.disks = disks.into_iter().collect();
     })
+}
+
+fn listing(listed: &[ListedMedium], disks: impl IntoIterator<Item = SurveyedDisk>) -> Survey {
+    with(survey(disks), |it| it.listed = listed.to_vec())
+}
+
+/// A drive of a RAID controller, whose id is its serial number.
+fn drive(serial: &str, gib: u64) -> ListedMedium {
+    let disk = Disk { name: serial.to_owned(), ..disk("", gib, serial) };
+    ListedMedium::new("C", disk, MediumKind::Drive)
+}
+
+/// A volume without a WWN.
+fn volume(name: &str, gib: u64, drives: &[&str]) -> ListedMedium {
+    with(drive(name, gib), |it| {
+        it.kind = MediumKind::Volume;
+        it.volume_name = std::mem::take(&mut it.disk.serial);
+        it.drives = drives.iter().map(|id| (*id).to_owned()).collect();
+    })
+}
+
+fn seen_in_turn(surveys: impl IntoIterator<Item = Survey>) -> KnownDisks {
+    surveys.into_iter().fold(KnownDisks::default(), |known, it| known.after(it, Purpose::Other))
 }
 
 fn hints(pairs: &[(&str, &str)]) -> Hints {

@@ -1,0 +1,199 @@
+//! Tells a replaced disk from a missing one, by counting.
+//!
+//! The count is the agent's fixed devices minus the BMC's volumes. Replacements, spares and changed
+//! volumes leave it equal, and a disk or volume that the agent does not see lowers it. Each survey
+//! records how far the count is below its highest value, and which disks have left unerased.
+
+use super::identity::missing;
+use super::view::listed_among;
+use super::{Bus, ListedMedium, MediumKind, Source, Survey};
+use crate::model::node::{Disk, DiskPolicy};
+use crate::model::{Problem, Reason};
+
+/// A machine that is never cleaned forgets the oldest ones.
+const MISSING_MAX: usize = 128;
+
+/// What earlier boots have shown of a machine's disks.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct KnownDisks {
+    /// The last survey.
+    pub survey: Survey,
+    /// The disks of earlier surveys that it lacks, the most recent first.
+    pub missing: Vec<Disk>,
+    /// The disks that the last cleaning has erased, unless a system has had the machine since.
+    pub erased: Option<Vec<Disk>>,
+}
+
+/// The work for which a survey is taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Purpose {
+    /// It accepts the machine as it is.
+    Inspection,
+    /// It erases the disks.
+    Erasure,
+    /// Any other.
+    Other,
+}
+
+impl Survey {
+    /// The media with a capacity, on any bus. `properties.expected_disks` counts these.
+    #[must_use]
+    pub fn present(&self) -> Vec<Disk> {
+        self.physical().filter(|it| it.disk.size_bytes > 0).map(|it| it.disk.clone()).collect()
+    }
+
+    /// False if an older agent lists an array in place of its disks.
+    fn is_countable(&self) -> bool {
+        self.source == Source::Agent || self.disks.iter().all(|it| it.bus != Bus::Md)
+    }
+
+    fn fixed_count(&self) -> usize {
+        self.disks.iter().filter(|it| it.is_fixed()).count()
+    }
+
+    fn volume_count(&self) -> usize {
+        self.view().media.iter().filter(|it| it.0.is_volume() && !it.1.is_exposed).count()
+    }
+
+    fn is_in_volume(&self, drive: &ListedMedium) -> bool {
+        self.listed.iter().any(|it| it.is_on(drive))
+    }
+}
+
+impl KnownDisks {
+    /// What is known after another survey.
+    #[must_use]
+    pub fn after(&self, mut now: Survey, purpose: Purpose) -> Self {
+        let earlier = &self.survey;
+        now.missing_count = earlier.missing_count;
+        let mut gone = self.missing.clone();
+        if now.is_countable() {
+            gone = missing(&[earlier.present(), gone].concat(), &now.present());
+            let members = self.new_members(&now, &gone);
+            gone.retain(|it| !members.contains(it));
+            let mut had = earlier.missing_count + earlier.fixed_count();
+            let mut has = now.fixed_count() + members.len();
+            if !earlier.listed.is_empty() && !now.listed.is_empty() {
+                had += now.volume_count();
+                has += earlier.volume_count();
+            }
+            // An erased disk that is merely loose may come back while the next system runs.
+            let may_return = purpose == Purpose::Other && had > has;
+            let removed = self.removed(&now, &gone);
+            gone.retain(|it| !self.is_empty(it) || (may_return && !removed.contains(it)));
+            // A BMC may omit a volume for a while, but no disk is missing unless one has left.
+            now.missing_count = had.saturating_sub(has).min(gone.len());
+        }
+        if purpose == Purpose::Inspection {
+            now.missing_count = 0;
+        }
+        gone.truncate(MISSING_MAX);
+        Self { survey: now, missing: gone, erased: self.erased.clone() }
+    }
+
+    /// The disks of the last survey that `now` lacks, and that may only be slow to appear.
+    #[must_use]
+    pub fn awaited(&self, now: &Survey) -> Vec<Disk> {
+        let mut gone = missing(&self.survey.present(), &now.present());
+        let explained = [self.removed(now, &gone), self.new_members(now, &gone)].concat();
+        gone.retain(|it| now.is_countable() && !explained.contains(it));
+        gone
+    }
+
+    /// Those of the `gone` disks that the BMC has listed, and no longer does.
+    fn removed(&self, now: &Survey, gone: &[Disk]) -> Vec<Disk> {
+        if gone.is_empty() || now.listed.is_empty() {
+            return Vec::new();
+        }
+        let view = self.survey.view();
+        let unseen = listed_among(&now.view().unseen().cloned().collect::<Vec<_>>(), gone);
+        let listed = (0..view.devices.len()).filter(|it| view.lists(*it));
+        let listed = listed.map(|it| &view.devices[it].disk);
+        listed.filter(|it| gone.contains(it) && !unseen.contains(it)).cloned().collect()
+    }
+
+    /// Those of the `gone` disks that have become drives of a volume.
+    fn new_members(&self, now: &Survey, gone: &[Disk]) -> Vec<Disk> {
+        let is_new = |it: &&ListedMedium| now.is_in_volume(it) && !self.survey.is_in_volume(it);
+        let drives: Vec<_> = now.listed.iter().filter(is_new).cloned().collect();
+        // A deleted mirror has the size of a drive.
+        let volumes = self.survey.listed.iter().filter(|it| it.is_volume()).cloned();
+        let volumes = listed_among(&volumes.collect::<Vec<_>>(), gone);
+        let mut members = listed_among(&drives, gone);
+        members.retain(|it| super::identity::serial(it).is_some() || !volumes.contains(it));
+        members
+    }
+
+    /// Whether the disk is known to hold nobody's data.
+    fn is_empty(&self, disk: &Disk) -> bool {
+        let was_blank = || self.survey.disks.iter().any(|it| it.disk == *disk && it.is_blank());
+        let is_among = |erased| missing(std::slice::from_ref(disk), erased).is_empty();
+        self.erased.as_deref().is_some_and(|erased| was_blank() || is_among(erased))
+    }
+}
+
+/// What a machine lacks.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct Shortfall {
+    /// How many disks fewer it has than it had, or than `properties.expected_disks` says.
+    pub count: usize,
+    /// The healthy media that the BMC lists, and the agent does not see.
+    pub unseen: Vec<ListedMedium>,
+}
+
+impl Shortfall {
+    /// Protected disks do not count: nothing would have been done to them.
+    #[must_use]
+    pub fn of(survey: &Survey, missing: &[Disk], policy: &DiskPolicy) -> Self {
+        if !survey.is_countable() {
+            return Self::default();
+        }
+        let count = match policy.expected_disks {
+            Some(expected) => (expected as usize).saturating_sub(survey.present().len()),
+            None => survey.missing_count.min(missing.iter().filter(|it| !policy.skips(it)).count()),
+        };
+        let view = survey.view();
+        // A device that the BMC does not list may be that medium, under another description.
+        let is_certain = |it: &ListedMedium| {
+            view.unlisted.is_empty() || !listed_among(std::slice::from_ref(it), missing).is_empty()
+        };
+        let unseen = view.unseen().filter(|it| is_certain(it) && !policy.skips(&it.disk));
+        Self { count, unseen: unseen.cloned().collect() }
+    }
+
+    /// The number of disks to wait for.
+    #[must_use]
+    pub fn total(&self) -> usize {
+        self.count.max(self.unseen.len())
+    }
+
+    /// The failure of a cleaning that has erased the disks of the survey.
+    pub(super) fn problem(&self, survey: &Survey, missing: &[Disk]) -> Option<Problem> {
+        let found = survey.present().len();
+        let mut findings = Vec::new();
+        let mut remedy = format!(
+            "If the machine is diskless or a disk was removed, inspect the node with the agent, or \
+             set properties.expected_disks={found}"
+        );
+        if self.count > 0 {
+            findings.push(format!("found {found} of {} expected disks", found + self.count));
+            findings.extend(missing.iter().map(|disk| format!("did not find {disk}")));
+        }
+        for medium in &self.unseen {
+            let kind = if medium.kind == MediumKind::Volume { "volume" } else { "drive" };
+            findings.push(format!("did not find the {kind} {} that the BMC lists", medium.disk));
+            "To go on without a listed drive, remove it, or add its serial number to \
+             properties.skip_block_devices; delete a volume"
+                .clone_into(&mut remedy);
+        }
+        let message = format!(
+            "cleaning {}. The disks that are present are erased, and a missing one keeps its data. \
+             Check the disks, and that the ramdisk has their driver. {remedy}",
+            findings.join(", ")
+        );
+        (!findings.is_empty()).then(|| Problem::new(Reason::DisksMissing, message))
+    }
+}

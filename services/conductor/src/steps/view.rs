@@ -1,0 +1,230 @@
+//! Builds the view of a boot: the agent's devices, and the BMC's drives and volumes.
+
+use std::time::Duration;
+
+use bessemer_domain::model::disks::Hints;
+use bessemer_domain::model::node::{Disk, DiskPolicy, HardwareType, Inventory, Node, Step};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::survey::identity::missing;
+use bessemer_domain::model::survey::{Assignment, KnownDisks, ListedMedium, Shortfall, Survey};
+use bessemer_domain::queries::disks;
+use bessemer_domain::{FeatureLevel, Reason, State};
+use bessemer_hardware::StorageListing;
+use bessemer_proto::v1::start_task::Task;
+use bessemer_proto::v1::task_succeeded::Result as TaskResult;
+use bessemer_proto::v1::{SurveyDisksTask, WaitForDisksTask};
+use bessemer_wire::inventory::disk_to_proto;
+use bessemer_wire::survey::survey_from_proto;
+
+use super::context::{Context, bmc, node_of, observe, read};
+use super::job::{AttemptError, Failure, Job};
+use super::{agent_task, machine};
+use crate::agent::sessions::{Session, recordable_inventory};
+use crate::bmc::storage::media_of;
+
+/// The default timeout for disks to appear after the agent has started. Controllers that spin up
+/// disks one by one take half of it.
+const APPEAR_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The timeout for a simulated machine, whose disks are files.
+const SIMULATED_APPEAR_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The timeout for the BMC's list, where the work can do without it.
+pub(super) const LISTING_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What the agent waits for before it reports.
+#[derive(Default)]
+pub(super) struct Wanted {
+    pub(super) count: u32,
+    pub(super) disks: Vec<Disk>,
+    pub(super) root_device: Hints,
+    pub(super) waits_for_neighbours: bool,
+}
+
+/// An agent's report.
+pub(super) struct Found {
+    /// The number of physical disks.
+    count: u32,
+    inventory: Inventory,
+    pub(super) survey: Survey,
+}
+
+pub(super) fn has_listing(node: &Node) -> bool {
+    node.spec.hardware_type().is_some_and(HardwareType::is_redfish)
+}
+
+/// The BMC's list, by one attempt: some BMCs always answer with a server error.
+pub(super) async fn try_listing(
+    context: &Context,
+    job: &Job,
+) -> Result<Vec<ListedMedium>, Failure> {
+    if !has_listing(&*node_of(context, job)?) {
+        return Ok(Vec::new());
+    }
+    let cause = match tokio::time::timeout(LISTING_TIMEOUT, bmc(context, job)?.storage()).await {
+        Ok(Ok(listing)) => return Ok(media_of(&listing)),
+        Ok(Err(error)) => AttemptError::from(error).into_message(),
+        Err(_) => "the BMC did not list them in time".to_owned(),
+    };
+    Err(Failure::new(Reason::Hardware, cause))
+}
+
+/// The BMC's list, for work that depends on it. If the BMC withholds a part, it has only the RAID
+/// controllers that can be read.
+pub(super) async fn listing(context: &Context, job: &Job) -> Result<Vec<ListedMedium>, Failure> {
+    let bmc = bmc(context, job)?;
+    if let Ok(listing) = job.retry(|| bmc.storage()).await {
+        return Ok(media_of(&listing));
+    }
+    let mut listing = StorageListing::default();
+    listing.volumes = job.retry(|| bmc.volumes()).await?;
+    listing.drives = job.retry(|| bmc.drives()).await?;
+    Ok(media_of(&listing))
+}
+
+/// Asks the agent for its disks.
+pub(super) async fn ask(
+    context: &Context,
+    job: &Job,
+    session: &Session,
+    wanted: Option<&Wanted>,
+) -> Result<Found, Failure> {
+    let has_cause = wanted.is_some_and(|it| it.count > 0 || it.waits_for_neighbours);
+    if !session.can_wait_for_disks || !(session.surveys_disks || has_cause) {
+        let inventory = Inventory::clone(&session.inventory);
+        let count = u32::try_from(inventory.disks.len()).unwrap_or(u32::MAX);
+        return Ok(Found { count, survey: Survey::from_inventory(&inventory), inventory });
+    }
+    let node = node_of(context, job)?;
+    let default =
+        if machine::is_simulated(&node) { SIMULATED_APPEAR_TIMEOUT } else { APPEAR_TIMEOUT };
+    let mut task = SurveyDisksTask::default();
+    if let Some(wanted) = wanted {
+        task.wait = Some(WaitForDisksTask {
+            count: wanted.count,
+            limit: node.spec.disk_wait()?.unwrap_or(default).try_into().ok(),
+            waits_for_neighbours: wanted.waits_for_neighbours,
+            examines: false,
+        });
+        task.awaited = wanted.disks.iter().map(disk_to_proto).collect();
+        task.root_device.extend(wanted.root_device.clone());
+    }
+    let task = match session.surveys_disks {
+        true => Task::SurveyDisks(task),
+        false => Task::WaitForDisks(task.wait.unwrap_or_default()),
+    };
+    let report = match Box::pin(agent_task::perform(context, job, false, task)).await? {
+        Some(TaskResult::Disks(report)) => report,
+        other => return Err(agent_task::unexpected(job, other.as_ref())),
+    };
+    let inventory = recordable_inventory(&context.cluster, report.inventory);
+    let survey = match session.surveys_disks {
+        true => survey_from_proto(report.survey),
+        false => Survey::from_inventory(&inventory),
+    };
+    Ok(Found { count: report.count, inventory, survey })
+}
+
+/// Surveys the machine. With `wanted`, the agent waits for that, and then for the disks that the
+/// view lacks.
+pub(super) async fn take(
+    context: &Context,
+    job: &Job,
+    session: &Session,
+    wanted: Option<&Wanted>,
+) -> Result<(KnownDisks, Inventory), Failure> {
+    let node = node_of(context, job)?;
+    let earlier = read(context, job, disks::known)?;
+    let is_inspection = job.step == Step::PrepareInspection;
+    let list = async || Box::pin(try_listing(context, job)).await.unwrap_or_default();
+    // A list takes a request for each drive. Other work keeps it while the devices are the same.
+    let needs_list = is_inspection || (wanted.is_some() && super::survey::erases(&node));
+    let fresh = async { if needs_list { Some(list().await) } else { None } };
+    let (found, fresh) = tokio::join!(ask(context, job, session, wanted), fresh);
+    let mut found = found?;
+    found.survey.listed = match fresh {
+        Some(listed) => listed,
+        None if still_applies(&earlier.survey, &found.survey) => earlier.survey.listed.clone(),
+        None => list().await,
+    };
+    let compare =
+        |survey| read(context, job, |state, node| disks::known_after(state, node, survey));
+    let known = compare(found.survey)?;
+
+    let policy = DiskPolicy::of(&node.spec).unwrap_or_default();
+    let lacking = shortfall(context, &node, &known, &policy).total();
+    let mut awaited = earlier.awaited(&known.survey);
+    awaited.retain(|_| policy.expected_disks.is_none());
+    let may_wait = wanted.is_some_and(|it| found.count >= it.count) && !is_inspection;
+    if !may_wait || (lacking == 0 && awaited.is_empty()) {
+        return Ok((known, found.inventory));
+    }
+    let count = found.count.saturating_add(u32::try_from(lacking).unwrap_or(u32::MAX));
+    let wanted = Wanted { count, disks: awaited, ..Wanted::default() };
+    let job = job.with_suffix(&format!("{}-wait", job.task_suffix));
+    let mut found = ask(context, &job, session, Some(&wanted)).await?;
+    found.survey.listed = known.survey.listed;
+    Ok((compare(found.survey)?, found.inventory))
+}
+
+/// Whether the BMC's list of the `earlier` survey describes the devices of another.
+fn still_applies(earlier: &Survey, now: &Survey) -> bool {
+    let sizes =
+        |it: &Survey| it.present().iter().map(|disk| u128::from(disk.size_bytes)).sum::<u128>();
+    !earlier.is_outdated
+        && sizes(earlier) == sizes(now)
+        && missing(&earlier.present(), &now.present()).is_empty()
+        && earlier.view().unseen().next().is_none()
+}
+
+/// A controller that may lack a driver has media that only the BMC can see.
+pub(super) fn shortfall(
+    context: &Context,
+    node: &Node,
+    known: &KnownDisks,
+    policy: &DiskPolicy,
+) -> Shortfall {
+    let erase_policy = context.cluster.replica.look(|state| state.erase_policy(node));
+    let mut shortfall = Shortfall::of(&known.survey, &known.missing, policy);
+    if erase_policy.is_ok_and(|it| !it.ignored_controllers.is_empty()) {
+        shortfall.unseen.clear();
+    }
+    shortfall
+}
+
+/// [`take`] and [`record`].
+pub(super) async fn refresh(
+    context: &Context,
+    job: &Job,
+    session: &Session,
+    wanted: Option<&Wanted>,
+) -> Result<KnownDisks, Failure> {
+    let (known, _) = Box::pin(take(context, &job.with_suffix("-survey"), session, wanted)).await?;
+    record(context, job, &known, Vec::new()).await?;
+    Ok(known)
+}
+
+pub(super) async fn record(
+    context: &Context,
+    job: &Job,
+    known: &KnownDisks,
+    fates: Vec<Assignment>,
+) -> Result<(), Failure> {
+    let KnownDisks { mut survey, mut missing, .. } = known.clone();
+    // During a rolling upgrade, a conductor of version 0.3.0 fails a cleaning for any listed disk.
+    if context.cluster.replica.look(State::feature_level) < FeatureLevel::COUNTS_DISKS {
+        let is_accepted = job.step == Step::PrepareInspection
+            || (job.step == Step::TearDownCleaning
+                && super::survey::erases(&*node_of(context, job)?));
+        missing.retain(|_| !is_accepted);
+        survey.listed.clear();
+        survey.missing_count = 0;
+    }
+    let is_recorded = read(context, job, |state, node| {
+        state.survey(node.id) == Some(&survey) && state.missing_disks(node.id) == missing
+    })?;
+    if is_recorded && fates.is_empty() {
+        return Ok(());
+    }
+    observe(context, job, Observation::Surveyed { survey, missing, fates }).await
+}
