@@ -129,6 +129,10 @@ pub fn describe(kind: &str, data: &Value) -> String {
         }
         "node.preview_confirmed" => "the order matches its preview".to_owned(),
         "node.disks_previewed" => "the order is held to the disks of its preview".to_owned(),
+        "node.root_volume_changed" => match data["volume"]["volume"]["disk"]["name"].as_str() {
+            Some(id) => format!("the root volume is `{id}`"),
+            None => "the root volume is deleted".to_owned(),
+        },
         "node.disks_surveyed" => surveyed(data),
         // Summaries have these texts, and must not have the ids of commands.
         "node.operation_started" => {

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use bessemer_domain::model::node::BootMode;
 use bessemer_domain::model::survey::{
-    Fate, Location, RootRequest, Survey, SurveyedDisk, Work, plan,
+    Fate, Home, Location, Place, Relocation, Shortfall, Survey, SurveyedDisk, Work, plan,
 };
 use bessemer_proto::v1::{Disk, DiskPolicy, Inventory, NetworkInterface};
 use bessemer_runtime::proxy::{InvalidProxy, Proxy};
@@ -226,13 +226,10 @@ impl Machine {
         Ok(self.plan(Fate::AtRisk)?.disks(Fate::AtRisk))
     }
 
-    /// A request for the disk that matches the hints, with what the cluster knows from earlier
-    /// boots.
-    pub(crate) fn root_request(&self, hints: &HashMap<String, String>) -> RootRequest {
-        let mut request = root_request_from_proto(&self.disk_policy);
-        request.hints = hints.clone().into_iter().collect();
-        request.is_own = true;
-        request
+    /// The index of the disk whose system the task replaces.
+    pub(crate) fn replaced_disk(&self, survey: &Survey) -> Option<usize> {
+        let request = root_request_from_proto(&self.disk_policy, survey);
+        request.home?.find(survey, &request.missing, &Shortfall::default())
     }
 
     /// The disk that matches the hints, among those that the task may write to.
@@ -240,13 +237,29 @@ impl Machine {
         &self,
         hints: &HashMap<String, String>,
     ) -> Result<FoundDisk, TaskError> {
-        self.choose_root(self.root_request(hints))
+        self.choose_root(hints, None, true)
     }
 
     /// The root disk, unless the task's policy or the order's preview forbids writing it.
-    pub(crate) fn choose_root(&self, request: RootRequest) -> Result<FoundDisk, TaskError> {
+    pub(crate) fn choose_root(
+        &self,
+        hints: &HashMap<String, String>,
+        kept: Option<Disk>,
+        is_own: bool,
+    ) -> Result<FoundDisk, TaskError> {
+        let mut survey = self.survey();
+        let mut request = root_request_from_proto(&self.disk_policy, &survey);
+        // The history does not say whether these were replaced.
+        survey.missing_count = request.missing.len();
+        request.hints = hints.clone().into_iter().collect();
+        request.is_own = is_own;
+        if let Some(kept) = kept {
+            request.home =
+                Some(Home::new(Place::Disk(disk_from_proto(kept)), request.hints.clone()));
+            request.relocation = Relocation::Never;
+        }
         let work = Work::new(Some(request), Fate::Kept);
-        let planned = self.plan_unchecked(self.survey(), &work).approved()?;
+        let planned = self.plan_unchecked(survey, &work).approved()?;
         self.check_previewed(&planned)?;
         let Planned { survey, plan } = planned;
         let index = plan.root.expect("an approved plan has the root disk that it was asked for");

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::erasure::Erasure;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{Disk, ImageChecksum, SystemIdentity};
-use crate::model::survey::{Assignment, Survey};
+use crate::model::survey::{Assignment, RootVolume, Survey};
 use crate::model::{FeatureLevel, Topic};
 
 /// An observation of a machine by a conductor or an agent lookup. The names are stored.
@@ -59,6 +59,8 @@ pub enum Observation {
         /// The fate of each disk in the running order; empty if that changes none.
         fates: Vec<Assignment>,
     },
+    /// The controller volume with `is_root_volume`, or `None` once it is deleted.
+    RootVolume(Option<Box<RootVolume>>),
     /// A warning about the node, or `None` if its cause is gone.
     Warning(Topic, Option<String>),
     /// A step of this plan is about to change the deployed system's power or boot settings.
@@ -82,7 +84,8 @@ impl Observation {
         if let Self::Surveyed { survey, .. } = self {
             return !survey.listed.is_empty() || survey.missing_count > 0;
         }
-        matches!(self, Self::Warning(topic, _) if topic.feature_level() == FeatureLevel::COUNTS_DISKS)
+        matches!(self, Self::RootVolume(_))
+            || matches!(self, Self::Warning(topic, _) if topic.feature_level() == FeatureLevel::COUNTS_DISKS)
     }
 }
 

@@ -432,10 +432,10 @@ reasons! {
     ResultRefused = "RESULT_REFUSED",
         "Correct the source of the value named in the message, such as an inspection rule, and \
          retry.";
-    /// The disk that holds the system is not in the machine any more.
+    /// The disk that holds the system is not available, and no blank disk has replaced it.
     RootDiskChanged = "ROOT_DISK_CHANGED",
-        "Check the disk. If it was replaced, run `bessemer node rebuild` with `--reset root-disk` \
-         and a `--root-device` hint for the new one.";
+        "Reconnect the disk or replace it with a blank one, and repeat the order. To use another \
+         disk, name it with a root device hint such as `serial`.";
     /// The conductor cannot unseal a pull secret or a secret step argument.
     SecretNotOpened = "SECRET_NOT_OPENED",
         "Give the conductor the same `secret_keys_file` as the members. If the key is lost, set \

@@ -34,13 +34,15 @@ pub enum Topic {
     Flapping,
     /// A disk has left the machine, or was out of reach, before a cleaning could erase it.
     UnerasedDisks,
+    /// The last survey lacks the system's disk.
+    SystemDisk,
 }
 
 impl Topic {
     /// The level from which a conductor can set such a warning.
     #[must_use]
     pub const fn feature_level(self) -> FeatureLevel {
-        if matches!(self, Self::UnerasedDisks) {
+        if matches!(self, Self::UnerasedDisks | Self::SystemDisk) {
             FeatureLevel::COUNTS_DISKS
         } else {
             FeatureLevel::SURVEYS_DISKS

@@ -1,18 +1,20 @@
 //! The inputs of a disk plan for a node's running order, and the disk that an image will go to.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
-use serde_json::{Value, json};
-
+pub use super::unsurveyed::{
+    PythonAgentRoot, for_python_agent, installer_hints, python_agent_root,
+};
 use crate::machine::State;
 use crate::machine::rules::cleaning::is_cleaned;
 use crate::machine::rules::expectation::plans_of;
 use crate::model::disks::{Hints, selected};
 use crate::model::node::{DeployInterface, Disk, DiskHints, Node, PlanKind, Step, StepStatus};
-use crate::model::survey::identity::{has_similar_size, id_hint, is_volume, stable_hints};
+use crate::model::order::Part;
+use crate::model::survey::identity::{is_volume, stable_hints};
 use crate::model::survey::{
-    DiskRules, Fate, KnownDisks, Purpose, RootRequest, Source, Survey, Work, plan,
+    DiskRules, Fate, Home, KnownDisks, Place, Purpose, Relocation, RootRequest, Source, Survey,
+    Work, Writer,
 };
 use crate::model::{Invalid, Problem, Reason};
 
@@ -40,7 +42,8 @@ pub fn known(state: &State, node: &Node) -> KnownDisks {
 
 /// What is known once the running step has taken this survey.
 #[must_use]
-pub fn known_after(state: &State, node: &Node, survey: Survey) -> KnownDisks {
+pub fn known_after(state: &State, node: &Node, mut survey: Survey) -> KnownDisks {
+    state.root_volume(node.id).iter().for_each(|it| it.label(&mut survey));
     let purpose = match &node.plan {
         Some(plan) if plan.kind == PlanKind::Inspect => Purpose::Inspection,
         Some(plan) if plan.last_erasure().is_some() => Purpose::Erasure,
@@ -59,36 +62,45 @@ pub fn known_after(state: &State, node: &Node, survey: Survey) -> KnownDisks {
 /// # Errors
 /// [`Invalid`] naming the property.
 pub fn rules(state: &State, node: &Node) -> Result<DiskRules, Invalid> {
+    let mut policy = state.disk_policy(node)?;
+    // A write can go on after the disks were reordered, and must still spare these.
+    policy.skip.extend(state.protected_ids(node).into_iter().map(|id| [id].into()));
     Ok(DiskRules {
-        policy: state.disk_policy(node)?,
+        policy,
         required_volumes: Vec::new(),
         included: node.spec.included_disks()?,
         erase_shared_file_systems: node.spec.erases_shared_file_systems()?,
     })
 }
 
-/// The choice of the root disk for the node's deployment.
+/// The choice of the root disk for the node's deployment. A disk that is chosen already stands for
+/// the system's.
 #[must_use]
 pub fn root_request(state: &State, node: &Node) -> RootRequest {
-    let kept = state.root_disk(node);
-    let mut earlier = state.known_disks(node);
-    earlier.extend(kept.clone().filter(|it| has_unseen_twin(node, it, &earlier)));
+    let deployment = node.deployment.as_deref();
+    let hints = deployment.map(|it| it.spec.root_device.clone()).unwrap_or_default();
+    let chosen = state.root_disk(node).map(|it| Home::new(Place::Disk(it), hints.clone()));
+    let is_rebuild = state.replaces_system(node);
+    // A system that runs from memory may have installed another.
+    let unknown = || is_rebuild.then(|| Home::new(Place::Unknown(Writer::Adoption), hints.clone()));
+    let home = state.home(node).or_else(unknown);
+    let is_reset = state.parts(node.id).inheritance.reset.contains(&Part::RootDisk);
+    let is_recorded = home.as_ref().is_some_and(|it| it.disk().is_some());
+    let relocation = if is_reset && chosen.is_none() {
+        Relocation::Reset
+    } else if is_rebuild && is_recorded && deployment.is_some_and(|it| it.hinted_by_node) {
+        Relocation::ToBlank
+    } else {
+        Relocation::ByHints
+    };
     RootRequest {
-        hints: node.deployment.as_ref().map(|it| it.spec.root_device.clone()).unwrap_or_default(),
-        kept,
-        earlier,
-        replaced: state.replaced_system(node.id),
-        is_own: false,
+        is_own: chosen.is_some(),
+        home: chosen.or(home),
+        hints,
+        relocation,
+        volume: state.root_volume(node.id).cloned(),
+        missing: state.missing_disks(node.id).to_vec(),
     }
-}
-
-/// Whether a RAID step has made another volume of the size of a disk without an id, and no agent
-/// has seen both. The one that remains after a failure could be either.
-fn has_unseen_twin(node: &Node, disk: &Disk, known: &[Disk]) -> bool {
-    let has_size = |size_bytes| has_similar_size(disk, &Disk { size_bytes, ..Disk::default() });
-    let volumes = node.machine.volumes.iter().filter(|it| has_size(it.size_bytes)).count();
-    let seen = known.iter().filter(|it| has_size(it.size_bytes)).count();
-    id_hint(disk, known).is_none() && volumes > seen.max(1)
 }
 
 /// The changes that the running order's remaining steps make to the disks.
@@ -122,7 +134,11 @@ pub fn work(state: &State, node: &Node) -> Work {
     };
     // The disk that a RAID step is yet to make cannot be chosen.
     let is_choosable = write.is_some_and(|write| !steps[..write].iter().any(is_raid));
-    Work::new(is_choosable.then(|| root_request(state, node)), others)
+    let mut root = is_choosable.then(|| root_request(state, node));
+    if others == Fate::Erased && !state.replaces_system(node) {
+        root.iter_mut().for_each(|it| it.home = None);
+    }
+    Work::new(root, others)
 }
 
 /// Hints for the disks that a RAID step must keep, because the node's system is or may be on them.
@@ -172,7 +188,7 @@ pub enum Destination {
 #[must_use]
 pub fn destination(state: &State, node: &Node) -> Destination {
     let Some(request) = work(state, node).root else { return Destination::Inventory };
-    if let Some(kept) = request.kept {
+    if let Some(kept) = state.root_disk(node) {
         // A volume may have been expanded.
         return if is_volume(&kept) {
             Destination::Unknown
@@ -183,96 +199,13 @@ pub fn destination(state: &State, node: &Node) -> Destination {
     let hints = DiskHints::parse("", &request.hints).ok();
     match selected(&request.hints, node.disks())[..] {
         // A rebuild that leaves its disk may follow a repair, and cannot follow an inspection.
-        _ if request.replaced.is_some_and(|it| !it.disks.is_empty()) => Destination::Unknown,
+        _ if state.replaces_system(node) && state.former_disk(node).is_some() => {
+            Destination::Unknown
+        }
         [] => Destination::Unknown,
         [disk] if hints.is_some_and(|it| it.identify_one_disk()) => {
             Destination::Disk(Box::new(disk.clone()))
         }
         _ => Destination::Inventory,
     }
-}
-
-/// The root device hints for ironic-python-agent, which reports no disks before it writes.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
-pub struct PythonAgentRoot {
-    pub hints: Hints,
-    /// The disk whose id they include. The agent writes that one, or none.
-    pub disk: Option<Disk>,
-    /// Whether the deployment may go to another disk if the machine lacks that one.
-    pub is_optional: bool,
-}
-
-/// Adds to the deployment's hints the id of the disk that the last survey suggests. The agent then
-/// verifies the suggestion on the machine.
-///
-/// # Errors
-/// If a rebuild would leave the choice among several disks to the agent's default rule.
-pub fn python_agent_root(state: &State, node: &Node) -> Result<PythonAgentRoot, Problem> {
-    let own_hints = |node: &Node| node.deployment.as_ref().map(|it| it.spec.root_device.clone());
-    let mut root = PythonAgentRoot {
-        hints: own_hints(&state.with_root_disk(node)).unwrap_or_default(),
-        ..PythonAgentRoot::default()
-    };
-    let Some(request) = work(state, node).root.filter(|it| it.kept.is_none()) else {
-        return Ok(root);
-    };
-    if let Some(disk) = state.previewed_disks(node.id).and_then(|it| it.written()) {
-        root.hints = id_hint(disk, &request.earlier).into_iter().collect();
-        root.disk = Some(disk.clone());
-        return Ok(root);
-    }
-    let mut survey =
-        Survey { source: Source::PythonAgent, ..last_survey(state, node).into_owned() };
-    survey.disks.iter_mut().for_each(|it| it.contents = None);
-    if state.survey(node.id).is_none() && node.disks().is_empty() {
-        return Ok(root);
-    }
-    let hints = DiskHints::parse("root_device", &request.hints)?;
-    let is_rebuild = request.replaced.is_some();
-    let planned = plan(&survey, &rules(state, node)?, &Work::new(Some(request), Fate::Kept));
-    let suggested = planned.root.filter(|_| !survey.is_outdated).map(|it| &survey.disks[it].disk);
-    match suggested.and_then(|disk| Some((disk, id_hint(disk, &survey.plain_disks())?))) {
-        Some((disk, _)) if hints.identify_one_disk() && !root.hints.contains_key("by_path") => {
-            root.disk = Some(disk.clone());
-        }
-        Some((disk, id)) => {
-            root.hints.extend([id]);
-            root.disk = Some(disk.clone());
-            root.is_optional = !is_rebuild;
-        }
-        None if is_rebuild
-            && suggested.is_none()
-            && !hints.name_one_disk()
-            && survey.disks.len() > 1 =>
-        {
-            let message = "ironic-python-agent cannot tell which disk holds the system that this \
-                           rebuild replaces; name it with a root_device hint such as serial";
-            return Err(Problem::new(Reason::AmbiguousRootDevice, message));
-        }
-        None => {
-            // Without an id, its size at least keeps the rebuild off a data disk.
-            let is_open = is_rebuild && !hints.name_one_disk() && survey.disks.len() > 1;
-            let gib = suggested.map(|it| it.size_bytes >> 30).filter(|it| is_open && *it > 0);
-            root.hints.extend(gib.map(|it| ("size".to_owned(), it.to_string())));
-        }
-    }
-    Ok(root)
-}
-
-/// The node as ironic-python-agent gets it, with the hints of [`python_agent_root`]. The disks that
-/// are protected by their position are also protected by their id, because it does not stop for an
-/// entry that matches no disk.
-#[must_use]
-pub fn for_python_agent(state: &State, node: &Node) -> Node {
-    let mut bound = node.clone();
-    if let (Ok(root), Some(deployment)) = (python_agent_root(state, node), &mut bound.deployment) {
-        deployment.spec.root_device = root.hints;
-    }
-    let ids = state.protected_ids(node).into_iter().map(|(name, value)| json!({ name: value }));
-    let properties = &mut Arc::make_mut(&mut bound.spec).properties;
-    if let Some(Value::Array(entries)) = properties.get_mut("skip_block_devices") {
-        entries.extend(ids);
-    }
-    bound
 }

@@ -28,7 +28,11 @@ fn root_disk(state: &State, node: &Node, inventory: &Inventory) -> Option<Value>
     };
     let listed = Survey::from_inventory(inventory);
     let survey = state.survey(node.id).filter(is_current).unwrap_or(&listed);
-    let root = RootRequest { hints: node.spec.root_device().ok()?, ..RootRequest::default() };
+    let root = RootRequest {
+        hints: node.spec.root_device().ok()?,
+        volume: state.root_volume(node.id).cloned(),
+        ..RootRequest::default()
+    };
     let work = Work { root: Some(root), ..Work::default() };
     let plan = survey::plan(survey, &disks::rules(state, node).ok()?, &work).approved().ok()?;
     let chosen = &survey.disks[plan.root?].disk;

@@ -11,4 +11,5 @@ pub mod preview;
 pub mod readiness;
 pub mod rollout;
 pub mod share;
+mod unsurveyed;
 pub mod warnings;

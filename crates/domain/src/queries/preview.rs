@@ -17,7 +17,8 @@ use crate::model::node::{
 use crate::model::order::{Expectation, ExpectedOccupant, Part, Terms};
 use crate::model::rollout::RolloutSpec;
 use crate::model::survey::{
-    DiskPlan, DiskRules, Fate, Location, PreviewedDisks, Shortfall, Source, Survey, Work, plan,
+    DiskPlan, DiskRules, Fate, Location, PreviewedDisks, Relocation, Shortfall, Source, Survey,
+    Work, plan,
 };
 use crate::model::{FeatureLevel, Invalid, Problem, Reason, Rejection, Topic};
 
@@ -231,7 +232,11 @@ impl Preview {
         resets_root: bool,
     ) -> Result<(), Invalid> {
         let survey = disks::last_survey(state, &self.node);
-        let work = disks::work(state, &self.node);
+        let mut work = disks::work(state, &self.node);
+        // A rollout's turn is previewed without the operation that records this.
+        if let Some(root) = work.root.as_mut().filter(|_| resets_root) {
+            root.relocation = Relocation::Reset;
+        }
         let rules = match work.is_destructive() {
             true => disks::rules(state, &self.node)?,
             false => DiskRules::default(),

@@ -35,9 +35,7 @@ pub(crate) fn make_first(machine: &Machine, disk: &OpenDisk) -> Result<Vec<Strin
     let variables = machine.efi_variables();
     let copies = if variables.is_some() { copy_to_members(disk)? } else { Vec::new() };
     let survey = machine.survey();
-    let request = machine.root_request(&std::collections::HashMap::new());
-    let replaced = request.replaced.map(|it| it.find(&request.earlier, &survey));
-    let rivals = Rivals::of(&survey, &disk.name(), &replaced.unwrap_or_default());
+    let rivals = Rivals::of(&survey, &disk.name(), machine.replaced_disk(&survey).as_slice());
     let own = esp::signatures(disk)?;
     let mut warnings = Vec::new();
     if let Some(variables) = variables {

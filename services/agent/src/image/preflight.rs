@@ -2,7 +2,6 @@
 
 use bessemer_proto::v1::{FindRootDeviceReport, FindRootDeviceTask};
 use bessemer_wire::deployment::partitions_from_proto;
-use bessemer_wire::inventory::disk_from_proto;
 
 use super::target::plan_layout;
 use crate::config_drive;
@@ -13,10 +12,7 @@ pub(crate) fn find_root_device(
     machine: &Machine,
     task: &FindRootDeviceTask,
 ) -> Result<FindRootDeviceReport, TaskError> {
-    let mut request = machine.root_request(&task.root_device);
-    request.kept = task.kept.clone().map(disk_from_proto);
-    request.is_own = task.is_own;
-    let root = machine.choose_root(request)?;
+    let root = machine.choose_root(&task.root_device, task.kept.clone(), task.is_own)?;
     let disk = root.disk;
     if let Some(requested) = &task.partitions {
         let requested = partitions_from_proto(requested)

@@ -493,6 +493,14 @@ impl Bmc<'_> {
         self.machine.match_volumes(wanted).await
     }
 
+    pub(crate) async fn plan_volumes(
+        &self,
+        wanted: &[WantedVolume],
+        kept: &Protected,
+    ) -> Result<Vec<Volume>, HardwareError> {
+        self.machine.plan_volumes(wanted, kept.drives()).await
+    }
+
     pub(crate) async fn check_replacement(
         &self,
         wanted: &[WantedVolume],

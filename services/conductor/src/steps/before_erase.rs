@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bessemer_domain::model::disks::Hints;
 use bessemer_domain::model::node::{DeploymentSpec, Disk, Inventory, PlannedStep, Step};
 use bessemer_domain::queries::{disks, readiness};
 use bessemer_proto::v1::FindRootDeviceTask;
@@ -44,7 +45,11 @@ pub(super) async fn check(
     }
     let mut candidates = inventory.clone();
     if needs_root && session.can_find_root_device {
-        candidates.disks = vec![root_device(context, job, spec, size_bytes).await?];
+        let hints = match is_choosable {
+            true => Box::pin(root_disk::exact_hints(context, job, session)).await?,
+            false => spec.root_device.clone(),
+        };
+        candidates.disks = vec![root_device(context, job, spec, hints, size_bytes).await?];
         disk.iter().try_for_each(|disk| disk.check_partition_table(&candidates.disks))?;
     }
     readiness::image::check(&node, Some(&candidates), spec, size_bytes, disk)?;
@@ -58,10 +63,11 @@ async fn root_device(
     context: &Context,
     job: &Job,
     spec: &DeploymentSpec,
+    hints: Hints,
     image_bytes: u64,
 ) -> Result<Disk, Failure> {
     let mut task = FindRootDeviceTask::default();
-    task.root_device.extend(spec.root_device.clone());
+    task.root_device.extend(hints);
     task.partitions = spec.partitions.as_ref().map(partitions_to_proto);
     task.image_bytes = image_bytes;
     let found = root_disk::find(context, job, task).await?;

@@ -83,7 +83,7 @@ fn wanted(context: &Context, job: &Job, node: &Node, session: &Session) -> Resul
 
 /// The hints of a root disk that is yet to be chosen, if they identify it.
 fn identifying_hints(context: &Context, job: &Job) -> Result<Hints, Failure> {
-    let root = read(context, job, disks::work)?.root.filter(|it| it.kept.is_none());
+    let root = read(context, job, disks::work)?.root.filter(|it| !it.is_own);
     let identify = |hints: &Hints| {
         DiskHints::parse("", hints).is_ok_and(|it| it.identify_one_disk())
             || hints.get("name").is_some_and(|it| it.contains("/dev/disk/"))

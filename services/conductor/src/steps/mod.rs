@@ -44,6 +44,7 @@ mod relay;
 mod rescue;
 mod restart;
 mod root_disk;
+mod root_volume;
 mod run;
 mod stall;
 mod standby;

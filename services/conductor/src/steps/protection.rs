@@ -2,9 +2,9 @@
 
 use bessemer_domain::model::disks::Hints;
 use bessemer_domain::model::node::{DiskPolicy, Node};
-use bessemer_domain::model::survey::identity::{Recognized, recognize, stable_hints};
+use bessemer_domain::model::survey::identity::stable_hints;
 use bessemer_domain::model::survey::protection::{for_devices, has_unmatched_id, is_unmatched};
-use bessemer_domain::model::survey::{DiskRules, Location, Survey};
+use bessemer_domain::model::survey::{DiskRules, Fate, Location, Shortfall, Survey};
 use bessemer_domain::queries::disks;
 use bessemer_domain::{Reason, State};
 use bessemer_hardware::WantedVolume;
@@ -32,13 +32,13 @@ pub(super) fn shared_disks(state: &State, node: &Node) -> Vec<Hints> {
         return Vec::new();
     };
     let listing = survey.plain_disks();
-    let root = state.root_disk(node).map(|it| recognize(&it, &listing, &listing));
-    let replaced =
-        state.replaced_system(node.id).map(|it| it.find(&listing, survey)).unwrap_or_default();
+    let home =
+        state.home(node).filter(|_| state.replaces_system(node) || state.system(node).is_some());
+    let root =
+        home.and_then(|it| it.find(survey, state.missing_disks(node.id), &Shortfall::default()));
     let shared = survey.disks.iter().enumerate().filter(|(index, it)| {
         it.location == Location::Local
-            && !replaced.contains(index)
-            && root != Some(Recognized::At(*index))
+            && root != Some(*index)
             && it.contents.as_ref().is_some_and(|it| !it.cluster_file_system.is_empty())
     });
     shared.map(|(_, it)| stable_hints(&it.disk, &listing)).collect()
@@ -71,7 +71,9 @@ pub(super) async fn relist(
     survey: &mut Survey,
 ) -> Result<(), Failure> {
     survey.listed = Box::pin(view::listing(context, job)).await?;
-    Ok(())
+    read(context, job, |state, node| {
+        state.root_volume(node.id).iter().for_each(|it| it.label(survey))
+    })
 }
 
 pub(super) async fn for_agent(
@@ -89,8 +91,16 @@ pub(super) async fn for_agent(
     })?;
     let given = rules(context, job, session, &mut seen).await?;
     let resolved = for_devices(&seen, &given);
-    let rules = resolved.rules;
-    if let Some(doubt) = resolved.doubt {
+    let mut rules = resolved.rules;
+    // The choice of the root disk has judged the entries that match nothing.
+    let writes_only_root = read(context, job, |state, node| {
+        let is_chosen = state.root_disk(node).is_some() && state.home(node).is_some();
+        is_chosen && disks::work(state, node).others == Fate::Kept
+    })?;
+    if writes_only_root && session.examines_disks {
+        rules.policy.skip.retain(|it| !is_unmatched(it, &seen));
+        rules.required_volumes.clear();
+    } else if let Some(doubt) = resolved.doubt {
         return Err(doubt.into());
     }
     if !session.examines_disks {
@@ -105,7 +115,12 @@ pub(super) async fn for_agent(
         }
     }
     read(context, job, |state, node| {
-        policy_to_proto(rules, &disks::root_request(state, node), state.previewed_disks(node.id))
+        let former = state.former_disk(node);
+        let replaced = state.replaces_system(node).then_some(former.as_slice());
+        // The hints for a chosen disk may also describe one that it has replaced.
+        let is_chosen = state.root_disk(node).is_some();
+        let earlier = if is_chosen { seen.plain_disks() } else { state.known_disks(node) };
+        policy_to_proto(rules, &earlier, replaced, state.previewed_disks(node.id))
     })
 }
 

@@ -1,21 +1,22 @@
-//! Chooses the deployment's disk once, or confirms the one that a rebuild keeps. From then on,
-//! every task has hints that select only that disk.
+//! Chooses the deployment's disk from the view of this boot. From then on, every task has hints that
+//! select only that disk.
 
-use bessemer_domain::model::node::{DeployInterface, Disk, Node, Step, StepStatus};
+use bessemer_domain::model::disks::Hints;
+use bessemer_domain::model::node::{DeployInterface, Disk, Node, PlanKind, Step, StepStatus};
 use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::survey::identity::{Recognized, id_hint, recognize, stable_hints};
-use bessemer_domain::model::survey::{Fate, RootRequest, Survey, Work, plan};
+use bessemer_domain::model::survey::identity::{id_hint, stable_hints};
+use bessemer_domain::model::survey::{Fate, Home, Place, Source, Survey, Work, Writer, plan};
 use bessemer_domain::queries::disks;
 use bessemer_domain::queries::readiness::image::check_size;
 use bessemer_domain::{Reason, State};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{FindRootDeviceReport, FindRootDeviceTask};
-use bessemer_wire::inventory::{disk_from_proto, disk_to_proto};
+use bessemer_wire::inventory::disk_from_proto;
 
 use super::context::{Context, deploy_plan, deployment_of, node_of, observe, read};
 use super::job::{Failure, Job};
-use super::{agent_task, boot_agent, container, image};
+use super::{agent_task, boot_agent, container, image, protection, view};
 use crate::agent::sessions::Session;
 
 /// Runs before the writing step is reported as started, so a failure is known to have written
@@ -29,18 +30,31 @@ pub(super) async fn confirm(context: &Context, job: &Job) -> Result<(), Failure>
         return Ok(());
     }
     let node = node_of(context, job)?;
-    // A playbook has its own default.
     let is_hinted = node.deployment.as_ref().is_some_and(|it| !it.spec.root_device.is_empty());
-    let writes = matches!(job.step, WriteImage | ExecuteBootcInstall)
-        || (job.step == RunPlaybook && is_hinted);
     let is_pending = node.current_step().is_some_and(|(.., it)| it.status == StepStatus::Pending);
     let is_custom = node.deployment.as_ref().map(|it| it.spec.deploy_interface)
         == Some(DeployInterface::CustomAgent);
     if is_custom && is_hinted && is_pending && job.step == TearDownAgent {
         return Box::pin(record_after_plugins(context, job, &node)).await;
     }
-    let may_mistake = matches!(job.step, Plugin(_)) && read(context, job, lacks_root_without_id)?;
-    if !(writes || may_mistake) || !is_pending {
+    let request = read(context, job, disks::root_request)?;
+    // Playbooks and plug-ins have their own default, which only a recorded disk overrides.
+    let is_recorded = request.volume.is_some()
+        || request.home.as_ref().is_some_and(|it| it.place != Place::Unknown(Writer::External));
+    let deploys = node.plan.as_ref().is_some_and(|it| it.kind == PlanKind::Deploy);
+    let needs_disk = match job.step {
+        RunPlaybook => is_hinted || is_recorded,
+        Plugin(_) => {
+            let is_unwritten = is_custom || read(context, job, disks::work)?.root.is_some();
+            let has_no_id =
+                request.home.iter().filter_map(Home::disk).any(|it| id_hint(it, &[]).is_none());
+            // The hints for a disk without an id may match another.
+            (deploys && is_recorded && is_unwritten)
+                || (request.is_own && has_no_id && !request.missing.is_empty())
+        }
+        _ => job.step.writes_system(),
+    };
+    if !needs_disk || !is_pending {
         return Ok(());
     }
     super::deadline::within(context, job, job.step.limit(), Box::pin(choose(context, job)))
@@ -53,12 +67,6 @@ pub(super) async fn confirm(context: &Context, job: &Job) -> Result<(), Failure>
                 format!("no agent has checked the root disk, and nothing was written{last}");
             Err(Failure::new(Reason::TimedOut, message))
         })
-}
-
-/// The hints for such a disk may match another, which a plug-in would get as the root disk.
-fn lacks_root_without_id(state: &State, node: &Node) -> bool {
-    let missing = state.missing_disks(node.id);
-    state.root_disk(node).is_some_and(|it| missing.contains(&it) && id_hint(&it, &[]).is_none())
 }
 
 /// Records the disk that the plug-ins of `custom-agent` were given, so that a rebuild gives them
@@ -80,27 +88,58 @@ async fn record_after_plugins(context: &Context, job: &Job, node: &Node) -> Resu
     }
 }
 
+/// Hints that select only the disk that the rule chooses. An agent that takes no survey knows its
+/// disks better than its inventory shows them, so it chooses unless the record has a say.
+pub(super) async fn exact_hints(
+    context: &Context,
+    job: &Job,
+    session: &Session,
+) -> Result<Hints, Failure> {
+    let mut survey = match session.surveys_disks {
+        // A plug-in may have changed the disks since the boot.
+        true => view::refresh(context, job, session, None).await?.survey,
+        false => Survey::from_inventory(&session.inventory),
+    };
+    let Work { root, others, .. } = read(context, job, disks::work)?;
+    let request = root.map_or_else(|| read(context, job, disks::root_request), Ok)?;
+    if !session.surveys_disks && request.home.is_none() && request.volume.is_none() {
+        return Ok(request.hints);
+    }
+    let rules = protection::rules(context, job, session, &mut survey).await?;
+    let others = if job.step == Step::PrepareCleaning { others } else { Fate::Kept };
+    let planned = plan(&survey, &rules, &Work::new(Some(request.clone()), others)).approved()?;
+    let listing = survey.plain_disks();
+    let Some(disk) = planned.root.map(|it| &listing[it]) else { return Ok(request.hints) };
+    if read(context, job, State::root_disk)?.as_ref() != Some(disk) {
+        observe(context, job, Observation::RootDisk(disk.clone())).await?;
+    }
+    Ok(stable_hints(disk, &listing))
+}
+
 async fn choose(context: &Context, job: &Job) -> Result<(), Failure> {
     let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;
     if !session.examines_disks {
         return Ok(());
     }
     let request = read(context, job, disks::root_request)?;
+    let hints = Box::pin(exact_hints(context, job, &session)).await;
+    if let Step::Plugin(_) = job.step {
+        // It may create the disk, or need none. Hints with the id of a lost disk match nothing.
+        let is_exact = |it: &Disk| request.is_own && id_hint(it, &[]).is_some();
+        let may_mistake = request.kept().and_then(Home::disk).is_some_and(|it| !is_exact(it));
+        return if may_mistake { hints.map(drop) } else { Ok(()) };
+    }
     let mut task = FindRootDeviceTask::default();
-    task.root_device.extend(deployment_of(context, job)?.spec.root_device);
-    task.is_own = request.kept.is_some();
-    task.kept = request.kept.as_ref().map(disk_to_proto);
-    let report = match session.surveys_disks {
-        true => find(context, job, task).await?,
-        false => find_with_older_agent(context, job, &session, &request, task).await?,
-    };
+    task.root_device.extend(hints?);
+    task.is_own = request.is_own;
+    let report = find(context, job, task).await?;
     let found = disk_from_proto(report.disk.unwrap_or_default());
     let deployment = deployment_of(context, job)?;
     if let Some(image) = deployment.image.as_ref().filter(|_| job.step == Step::WriteImage) {
         let disk = Disk { size_bytes: report.size_bytes, ..found.clone() };
         check_size(&deployment.spec, image.raw_size_bytes, &disk)?;
     }
-    if request.kept.as_ref() != Some(&found) {
+    if read(context, job, State::root_disk)?.as_ref() != Some(&found) {
         observe(context, job, Observation::RootDisk(found)).await?;
     }
     let others: Vec<_> = report.other_config_drives.into_iter().map(disk_from_proto).collect();
@@ -108,7 +147,7 @@ async fn choose(context: &Context, job: &Job) -> Result<(), Failure> {
         observe(context, job, Observation::OtherConfigDrives(others)).await?;
     }
     // Once the step has started, there is no way back to the system that it replaces.
-    if request.replaced.is_some() {
+    if read(context, job, State::replaces_system)? {
         check_write(context, job, &session).await?;
     }
     Ok(())
@@ -126,43 +165,21 @@ pub(super) async fn find(
     }
 }
 
-/// The agent of version 0.2.0 follows the hints, and knows nothing of earlier boots.
-async fn find_with_older_agent(
+/// Records the disk that an agent of version 0.1.0 has written. It reports only the name.
+pub(super) async fn record_by_name(
     context: &Context,
     job: &Job,
-    session: &Session,
-    request: &RootRequest,
-    mut task: FindRootDeviceTask,
-) -> Result<FindRootDeviceReport, Failure> {
-    let Some(kept) = &request.kept else {
-        let survey = Survey::from_inventory(&session.inventory);
-        let rules = read(context, job, disks::rules)??;
-        let planned = plan(&survey, &rules, &Work::new(Some(request.clone()), Fate::Kept));
-        match (planned.root, planned.refusal) {
-            _ if request.replaced.is_none() => {}
-            (Some(root), _) => {
-                let hints = stable_hints(&survey.disks[root].disk, &survey.plain_disks());
-                task.root_device = hints.into_iter().collect();
-            }
-            (None, Some(it)) if it.reason == Reason::AmbiguousRootDevice => return Err(it.into()),
-            (None, _) => {}
-        }
-        return find(context, job, task).await;
-    };
-    let detail = match find(context, job, task).await {
-        Ok(report) => {
-            let found = [disk_from_proto(report.disk.clone().unwrap_or_default())];
-            if recognize(kept, &request.earlier, &found) == Recognized::At(0) {
-                return Ok(report);
-            }
-            format!("found {} in its place", found[0])
-        }
-        Err(failure) if failure.reason == Reason::NoRootDevice.as_str() => failure.message,
-        Err(failure) => return Err(failure),
-    };
-    let message =
-        format!("the root disk {kept} is not available, and nothing was written: {detail}");
-    Err(Failure::new(Reason::RootDiskChanged, message))
+    name: &str,
+) -> Result<(), Failure> {
+    let disk = read(context, job, |state, node| {
+        let survey = state.survey(node.id).filter(|it| it.source == Source::Inventory)?;
+        let disk = survey.plain_disks().into_iter().find(|it| it.name == name);
+        disk.filter(|_| state.root_disk(node).is_none())
+    })?;
+    match disk {
+        Some(disk) => observe(context, job, Observation::RootDisk(disk)).await,
+        None => Ok(()),
+    }
 }
 
 /// Has the agent make every check of the deployment's write, and stop before the first byte.

@@ -1,5 +1,6 @@
 //! Records what the agent has found on the machine, and compares it with what was expected.
 
+use bessemer_domain::State;
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::node::{Inventory, Node, Plan, Step};
 use bessemer_domain::model::observation::Observation;
@@ -31,7 +32,8 @@ pub(super) async fn record(
     let mut survey = known.survey.clone();
     // An invalid policy fails the step that needs it.
     let rules = protection::rules(context, job, session, &mut survey).await.ok();
-    let work = read(context, job, disks::work)?;
+    let mut work = read(context, job, disks::work)?;
+    work.root.iter_mut().for_each(|it| it.missing.clone_from(&known.missing));
     let planned =
         rules.as_ref().filter(|_| work.is_destructive()).map(|it| plan(&survey, it, &work));
     let fates = planned.as_ref().map(|it| it.fates.clone()).unwrap_or_default();
@@ -41,7 +43,7 @@ pub(super) async fn record(
     if let Some((previewed, planned)) = previewed.zip(planned) {
         previewed.check(&survey, &planned)?;
     }
-    let is_rebuild = read(context, job, |state, node| state.replaced_system(node.id).is_some())?;
+    let is_rebuild = read(context, job, State::replaces_system)?;
     if let Some(rules) = rules.filter(|_| job.step == Step::Deploy && !is_rebuild) {
         warn_of_uncleaned(context, job, &survey, &rules).await?;
     }

@@ -6,7 +6,9 @@ use bessemer_domain::model::disks::Hints;
 use bessemer_domain::model::node::{Disk, DiskPolicy, HardwareType, Inventory, Node, Step};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::identity::missing;
-use bessemer_domain::model::survey::{Assignment, KnownDisks, ListedMedium, Shortfall, Survey};
+use bessemer_domain::model::survey::{
+    Assignment, KnownDisks, ListedMedium, Shortfall, Source, Survey,
+};
 use bessemer_domain::queries::disks;
 use bessemer_domain::{FeatureLevel, Reason, State};
 use bessemer_hardware::StorageListing;
@@ -210,6 +212,11 @@ pub(super) async fn record(
     known: &KnownDisks,
     fates: Vec<Assignment>,
 ) -> Result<(), Failure> {
+    let volume =
+        read(context, job, |state, node| state.root_volume(node.id)?.updated(&known.survey))?;
+    if let Some(volume) = volume.filter(|_| known.survey.source == Source::Agent) {
+        observe(context, job, Observation::RootVolume(Some(Box::new(volume)))).await?;
+    }
     let KnownDisks { mut survey, mut missing, .. } = known.clone();
     // During a rolling upgrade, a conductor of version 0.3.0 fails a cleaning for any listed disk.
     if context.cluster.replica.look(State::feature_level) < FeatureLevel::COUNTS_DISKS {

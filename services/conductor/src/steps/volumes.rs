@@ -5,7 +5,6 @@ use bessemer_domain::model::node::{
     ApplyRaid, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
 };
 use bessemer_domain::model::progress::Checkpoint;
-use bessemer_domain::model::survey::identity::{has_similar_size, have_same_id};
 use bessemer_domain::queries::disks;
 use bessemer_hardware::{StagedTask, Volume, WantedVolume};
 use serde_json::json;
@@ -13,9 +12,9 @@ use serde_json::json;
 use super::context::{Context, bmc, node_of};
 use super::job::{AttemptError, Failure, Job};
 use super::view::{self, Wanted};
-use super::{boot_agent, checkpoint, protection, read_back, restart, survey};
+use super::{boot_agent, checkpoint, protection, read_back, restart, root_volume, survey};
 use crate::bmc::identity::BmcError;
-use crate::bmc::storage::disk_of;
+use crate::bmc::storage::Protected;
 
 pub(super) async fn delete(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     configure(context, job, true, &[]).await
@@ -65,40 +64,16 @@ async fn configure(
     }
     let mut needs_restart = deletes && Box::pin(delete_unprotected(context, job, &wanted)).await?;
     let mut root_device = None;
-    if !requests.is_empty() {
-        let left = || async {
-            let found = bmc.match_volumes(&wanted).await?.into_iter().enumerate();
-            Ok(found
-                .filter(|it| it.1.is_none())
-                .map(|it| format!("logical_disks[{}] does not exist", it.0))
-                .collect())
+    if let Some(index) = requests.iter().position(VolumeRequest::is_root) {
+        let existed = |it: &Volume| {
+            (!deletes || keep.volumes().contains(&it.name))
+                && before.contains(&json!(recorded(it.clone())).to_string())
         };
-        needs_restart = Box::pin(in_rounds(
-            context,
-            job,
-            "create",
-            || bmc.create_volumes(&wanted, &keep),
-            left,
-        ))
-        .await?;
-        let missing = || {
-            AttemptError::Transient("the controller does not show all new volumes yet".to_owned())
-        };
-        let created: Vec<_> = job
-            .retry(async || {
-                bmc.match_volumes(&wanted)
-                    .await?
-                    .into_iter()
-                    .collect::<Option<_>>()
-                    .ok_or_else(missing)
-            })
-            .await?;
-        if let Some((_, root)) = requests.iter().zip(&created).find(|(it, _)| it.is_root()) {
-            if !deletes && before.contains(&json!(recorded(root.clone())).to_string()) {
-                check_existing_root(context, job, root)?;
-            }
-            root_device = Some(Box::pin(root_hints(context, job, root)).await?);
-        }
+        (root_device, needs_restart) =
+            Box::pin(root_volume::create_all(context, job, wanted, index, &keep, existed)).await?;
+    } else if !requests.is_empty() {
+        (_, needs_restart) =
+            Box::pin(create_volumes(context, job, "create", &wanted, &keep)).await?;
     }
     let after = read().await?;
     let described = describe(&after);
@@ -122,6 +97,30 @@ async fn configure(
         has_changed,
         root_device,
     }))
+}
+
+/// Returns the volumes, and the result of [`in_rounds`].
+pub(super) async fn create_volumes(
+    context: &Context,
+    job: &Job,
+    name: &str,
+    wanted: &[WantedVolume],
+    keep: &Protected,
+) -> Result<(Vec<Volume>, bool), Failure> {
+    let bmc = bmc(context, job)?;
+    let left = || async {
+        let found = bmc.match_volumes(wanted).await?.into_iter().enumerate();
+        let absent = found.filter(|it| it.1.is_none());
+        Ok(absent.map(|it| format!("logical_disks[{}] does not exist", it.0)).collect())
+    };
+    let send = || bmc.create_volumes(wanted, keep);
+    let needs_restart = Box::pin(in_rounds(context, job, name, send, left)).await?;
+    let missing =
+        || AttemptError::Transient("the controller does not show all new volumes yet".to_owned());
+    let all = || async {
+        bmc.match_volumes(wanted).await?.into_iter().collect::<Option<_>>().ok_or_else(missing)
+    };
+    Ok((job.retry(all).await?, needs_restart))
 }
 
 /// Lets the agent see the new volumes, if a later step needs it to.
@@ -169,6 +168,8 @@ async fn delete_unprotected(
     };
     let needs_restart =
         Box::pin(in_rounds(context, job, "delete", || bmc.delete_volumes(keep), left)).await?;
+    let forget = Box::pin(root_volume::forget_if_deleted(context, job));
+    checkpoint::once(context, job, "root_forgotten", forget).await?;
     if !keep.volumes().is_empty() {
         let note = format!(
             "kept all volumes named `{}`: one of that name is protected, or holds the system or a \
@@ -254,47 +255,6 @@ fn agent_works_later(context: &Context, job: &Job) -> Result<bool, Failure> {
     }))
 }
 
-/// A rebuild must not move to a volume that only happens to fit the request: it may hold data.
-fn check_existing_root(context: &Context, job: &Job, root: &Volume) -> Result<(), Failure> {
-    let volume = disk_of(&root.disk);
-    let would_move = super::context::read(context, job, |state, node| {
-        let follows = node.deployment.as_ref().is_some_and(|it| it.asked().root_device.is_empty());
-        let is_other =
-            |it| !have_same_id(&it, &volume).unwrap_or_else(|| has_similar_size(&it, &volume));
-        follows
-            && state.replaced_system(node.id).is_some()
-            && state.root_disk(node).is_some_and(is_other)
-    })?;
-    if !would_move {
-        return Ok(());
-    }
-    let message = format!(
-        "the existing volume `{}` fits the root volume, and may hold other data than the system; \
-         give the root volume its own volume_name, or name the disk with a root_device hint",
-        root.name
-    );
-    Err(Failure::new(Reason::AmbiguousRootDevice, message))
-}
-
-/// Hints for the root volume, unless they would fit another volume or drive too.
-async fn root_hints(context: &Context, job: &Job, root: &Volume) -> Result<JsonMap, Failure> {
-    if !root.disk.wwn.is_empty() {
-        return Ok(hints(root));
-    }
-    let gib = root.disk.size_bytes >> 30;
-    let listed = view::listing(context, job).await?;
-    let visible = listed.iter().filter(|it| !listed.iter().any(|volume| volume.is_on(it)));
-    if visible.filter(|it| it.disk.size_bytes >> 30 == gib).count() == 1 {
-        return Ok(hints(root));
-    }
-    let message = format!(
-        "the volumes exist, but the BMC gives the root volume no WWN, and another disk also has \
-         {gib} GiB. Give it a different size_gb; or remove is_root_volume, inspect the node, and \
-         set properties.root_device"
-    );
-    Err(Failure::new(Reason::AmbiguousRootDevice, message))
-}
-
 fn wanted(request: &VolumeRequest) -> WantedVolume {
     WantedVolume {
         level: request.raid_level.clone(),
@@ -312,7 +272,8 @@ fn wanted(request: &VolumeRequest) -> WantedVolume {
     }
 }
 
-fn hints(Volume { disk, .. }: &Volume) -> JsonMap {
+/// Version 0.3.0 has left such hints on nodes, and has them in its checkpoints.
+pub(super) fn hints(Volume { disk, .. }: &Volume) -> JsonMap {
     let hint = if disk.wwn.is_empty() {
         ("size", (disk.size_bytes >> 30).into())
     } else {

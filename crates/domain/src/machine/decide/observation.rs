@@ -26,6 +26,10 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
         Observation::Surveyed { survey, missing, fates } => {
             events.extend(surveyed(state, node, survey, missing, fates));
         }
+        Observation::RootVolume(volume) => {
+            let is_new = state.root_volume(node.id) != volume.as_deref();
+            events.extend(is_new.then(|| Event::RootVolumeChanged { volume: volume.clone() }));
+        }
         Observation::Warning(topic, message) => events.extend(warn(*topic, message.clone())),
         Observation::OtherConfigDrives(disks) => {
             let names = disks.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");

@@ -607,6 +607,12 @@ pub enum Event {
         /// Whether it is that of the previous deployment.
         is_kept: bool,
     },
+    /// A controller volume has become the root volume, was identified, or is deleted.
+    #[serde(rename = "node.root_volume_changed")]
+    RootVolumeChanged {
+        /// The volume, unless it is deleted.
+        volume: Option<Box<crate::model::survey::RootVolume>>,
+    },
     /// An agent has listed the machine's disks.
     #[serde(rename = "node.disks_surveyed")]
     DisksSurveyed {

@@ -107,6 +107,7 @@ names! {
     HoldReleased => "node.hold_released",
     RolloutNodeSkipped => "rollout.node_skipped",
     RootDiskChosen => "node.root_disk_chosen",
+    RootVolumeChanged => "node.root_volume_changed",
     DisksSurveyed => "node.disks_surveyed",
     DisksPreviewed => "node.disks_previewed",
     RolloutTermsRecorded => "rollout.terms_recorded",

@@ -40,6 +40,8 @@ fn disks(old: &Old, state: &State, node: &Node) -> Disks {
         survey,
         is_erased: state.last_erasure(node.id).is_some_and(|it| !it.is_outdated),
         missing: old.missing,
+        // These levels have left a hint for it in the node's properties.
+        root_volume: None,
         previewed: old.previewed,
     }
 }

@@ -9,7 +9,7 @@ use crate::model::node::{
     Disk, DiskHints, DiskPolicy, Node, NodeSpec, ProvisionState, Step, StepResult,
 };
 use crate::model::progress::Checkpoint;
-use crate::model::survey::{PreviewedDisks, Source, Survey};
+use crate::model::survey::{PreviewedDisks, RootVolume, Source, Survey};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Disks {
@@ -24,6 +24,7 @@ pub(crate) struct Disks {
     pub(crate) missing: Vec<Disk>,
     /// Whether no system has had the machine since its disks were last erased.
     pub(crate) is_erased: bool,
+    pub(crate) root_volume: Option<Box<RootVolume>>,
     /// The fates to which the running order is held.
     pub(crate) previewed: Option<Box<PreviewedDisks>>,
 }
@@ -49,6 +50,7 @@ impl Disks {
             {
                 self.survey.iter_mut().for_each(|it| Arc::make_mut(it).is_outdated = true);
             }
+            Event::RootVolumeChanged { volume } => self.root_volume.clone_from(volume),
             Event::DisksPreviewed { previewed } => self.previewed = Some(previewed.clone()),
             _ => {}
         }
@@ -73,6 +75,10 @@ impl Disks {
             self.survey.iter_mut().for_each(|it| Arc::make_mut(it).missing_count = 0);
             self.missing.clear();
             self.is_erased = true;
+        }
+        if let Some(volume) = &mut self.root_volume {
+            let uses_disks = node.deployment.as_ref().is_some_and(|it| it.spec.uses_disks());
+            volume.is_unused &= !(state.has_system() && uses_disks);
         }
         let starts_system =
             |it: &Step| it.writes_system() || matches!(it, Step::BootInstance | Step::BootRamdisk);

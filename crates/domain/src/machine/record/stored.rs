@@ -20,7 +20,7 @@ use crate::model::erasure::ChainedReport;
 use crate::model::ids::{CommandId, NodeId};
 use crate::model::network::Attachment;
 use crate::model::node::{Deployment, Disk, Duplicate, ImageChecksum, SystemIdentity};
-use crate::model::survey::{PreviewedDisks, Survey};
+use crate::model::survey::{PreviewedDisks, RootVolume, Survey};
 use crate::model::url_secrets::UrlSecrets;
 use crate::model::{Timestamp, Topic};
 
@@ -142,6 +142,9 @@ pub struct StoredParts {
     /// Whether no system has had the machine since its disks were last erased.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_erased: bool,
+    /// The controller volume with `is_root_volume`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) root_volume: Option<Box<RootVolume>>,
 }
 
 /// Converts a record to its stored fields and back. The pattern has no `..`, so a new field does
@@ -166,7 +169,7 @@ stored_as! {
     Storage,
     [
         protected_disks, expects_disks, survey, missing_disks, previewed_disks, system, root_disk,
-        source_checksum, url_secrets, is_erased
+        source_checksum, url_secrets, is_erased, root_volume
     ],
     Storage {
         disks: Disks {
@@ -175,6 +178,7 @@ stored_as! {
             survey,
             missing: missing_disks,
             is_erased,
+            root_volume,
             previewed: previewed_disks,
         },
         system,

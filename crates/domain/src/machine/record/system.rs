@@ -94,6 +94,13 @@ impl System {
         }
     }
 
+    pub(crate) fn former_disk(&self) -> Option<&Disk> {
+        match self.recorded() {
+            Self::Overwriting { former, .. } => former.as_ref(),
+            other => other.home()?.disk(),
+        }
+    }
+
     fn home_mut(&mut self) -> &mut Option<Home> {
         match self {
             Self::Empty(home) | Self::Overwriting { home, .. } => home,
@@ -267,7 +274,10 @@ impl System {
             |step: &Step| step.writes_system() || (is_custom && step.requested().is_some());
         let is_written = change.completes_deployment(node)
             || matches!(change.result(), Some(StepResult::Written(_) | StepResult::Installed(_)));
-        let place = match chosen {
+        // Without hints, a kickstart chooses the disks.
+        let is_open = own.spec.deploy_interface == DeployInterface::Anaconda
+            && own.spec.root_device.is_empty();
+        let place = match chosen.filter(|_| !is_open) {
             Some(disk) if is_written || change.step(node).is_some_and(writes) => {
                 Place::Disk(disk.clone())
             }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::Topic;
-use crate::model::node::Node;
+use crate::model::node::{Node, Step};
 
 pub(crate) type Warnings = BTreeMap<Topic, String>;
 
@@ -29,6 +29,11 @@ fn is_ended_by(topic: Topic, node: &Node, change: &NodeChange<'_>) -> bool {
         }
         Topic::ConfigDrive => change.ends_root_disk(node),
         Topic::FirstBoot => is_removed || matches!(event, Event::DeploymentRequested { .. }),
+        Topic::SystemDisk => {
+            is_removed
+                || change.step(node).is_some_and(Step::writes_system)
+                || change.completes_deployment(node)
+        }
         Topic::Handover => is_removed,
         Topic::Boot => matches!(event, Event::DeploymentCleared {}),
         Topic::UncleanedDisks => matches!(event, Event::ErasureRecorded { .. }),

@@ -7,7 +7,7 @@ use crate::model::node::{Disk, DiskPolicy, Node};
 use crate::model::survey::identity::{
     Recognized, describing_hints, id_hint, recognize, stable_hints,
 };
-use crate::model::survey::{Location, PreviewedDisks, Replaced, Survey, Writer};
+use crate::model::survey::{Home, Location, PreviewedDisks, RootVolume, Survey};
 use crate::model::{FeatureLevel, Invalid};
 
 impl State {
@@ -68,13 +68,28 @@ impl State {
         self.storage(node).disks().previewed
     }
 
-    /// The system that the node's deployment replaces.
+    /// The controller volume with `is_root_volume`.
     #[must_use]
-    pub fn replaced_system(&self, node: NodeId) -> Option<Replaced> {
-        let system = &self.current_storage(self.node(node)?).system;
-        let disks = system.home().and_then(|it| it.disk()).into_iter().cloned().collect();
-        let was_written = system.installed().is_some_and(|it| it.writer != Writer::Adoption);
-        system.is_replaced().then_some(Replaced { disks, was_written })
+    pub fn root_volume(&self, node: NodeId) -> Option<&RootVolume> {
+        self.parts(node).current.disks.root_volume.as_deref()
+    }
+
+    /// The disk of the system that was last put on the machine, until an erasure.
+    #[must_use]
+    pub fn home(&self, node: &Node) -> Option<Home> {
+        self.current_storage(node).system.home().cloned()
+    }
+
+    /// Whether the node's order replaces or removes a system.
+    #[must_use]
+    pub fn replaces_system(&self, node: &Node) -> bool {
+        self.current_storage(node).system.is_replaced()
+    }
+
+    /// The disk of the system that the node's deployment replaces, even once another is written.
+    #[must_use]
+    pub fn former_disk(&self, node: &Node) -> Option<Disk> {
+        self.current_storage(node).system.former_disk().cloned()
     }
 
     /// The node's disk policy. An entry that names a position also describes the disk that was

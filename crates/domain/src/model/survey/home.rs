@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::disks::{Hints, selected};
+use super::identity::{Recognized, has_similar_size, id_hint, recognize};
+use super::root::{KERNEL_HINTS, only, preferred, usable};
+use super::{Location, Selector, Shortfall, Source, Survey, SurveyedDisk};
+use crate::model::disks::{Hints, root_candidates, selected};
 use crate::model::node::Disk;
 
 /// The disk of the system that was last put on a machine. The names are stored.
@@ -63,4 +66,110 @@ impl Home {
         let selects = |disk| !selected(hints, std::slice::from_ref(disk)).is_empty();
         hints.is_empty() || *hints == self.hints || self.disk().is_some_and(selects)
     }
+
+    /// The index of the disk in a survey that lacks the `missing` disks.
+    #[must_use]
+    pub fn find(&self, survey: &Survey, missing: &[Disk], shortfall: &Shortfall) -> Option<usize> {
+        match &self.place {
+            Place::Disk(disk) => find_recorded(disk, survey, missing),
+            Place::Unknown(writer) => self.find_by_contents(*writer, survey, missing, shortfall),
+        }
+    }
+
+    /// Whether the survey shows that the machine cannot start the system.
+    #[must_use]
+    pub fn is_gone(&self, survey: &Survey, missing: &[Disk]) -> bool {
+        let found = self.find(survey, missing, &Shortfall::default());
+        let has_no_loader = || !survey.disks.iter().any(SurveyedDisk::is_bootable);
+        let is_gone = match self.disk() {
+            Some(disk) if id_hint(disk, &[]).is_some() => found.is_none(),
+            Some(_) | None => found.is_none() && has_no_loader(),
+        };
+        is_gone && survey.source == Source::Agent
+    }
+
+    /// The only disk that can boot, among those that the system's hints allow.
+    fn find_by_contents(
+        &self,
+        writer: Writer,
+        survey: &Survey,
+        missing: &[Disk],
+        shortfall: &Shortfall,
+    ) -> Option<usize> {
+        let disks = &survey.disks;
+        let matching = |hints: &Hints| {
+            let selector = Selector::new("", hints, survey).ok();
+            let local = usable(survey).filter(|it| disks[*it].location == Location::Local);
+            local.filter(|it| selector.iter().any(|by| by.selects(&disks[*it]))).collect::<Vec<_>>()
+        };
+        let mut lasting = self.hints.clone();
+        lasting
+            .retain(|name, it| !KERNEL_HINTS.contains(&name.as_str()) || it.contains("/dev/disk/"));
+        let mut bootable = matching(&lasting);
+        bootable.retain(|it| disks[*it].is_bootable());
+        // An adopted system may run from a card, while a data disk has an old boot loader.
+        let fixed = preferred(survey, bootable.clone());
+        bootable.retain(|it| {
+            !disks[*it].is_installer() && (fixed.contains(it) || writer == Writer::Adoption)
+        });
+        let named = matching(&self.hints);
+        let found = match bootable[..] {
+            [] => only(preferred(survey, named)).filter(|it| !disks[*it].has_file_systems())?,
+            [one] => one,
+            _ => only(bootable.iter().copied().filter(|it| named.contains(it)))?,
+        };
+
+        // A forgotten stick can boot too, and the system's disk may have been replaced.
+        let is_better =
+            |it: &usize| disks[*it].is_blank() && disks[*it].bus.rank() < disks[found].bus.rank();
+        let is_only_choice = !matching(&lasting).iter().any(is_better);
+        let hints = if shortfall.unseen.is_empty() { &self.hints } else { &lasting };
+        let is_certain = !may_be_elsewhere(&disks[found], hints, missing, shortfall);
+        (is_only_choice && is_certain && survey.dead_disks().next().is_none()).then_some(found)
+    }
+}
+
+/// Whether the system may have been on a disk that is gone, and not on this one. Ironic's rule says
+/// where it would be. In a tie, a boot loader decides if every disk that left was replaced.
+fn may_be_elsewhere(
+    found: &SurveyedDisk,
+    hints: &Hints,
+    missing: &[Disk],
+    shortfall: &Shortfall,
+) -> bool {
+    let unseen = shortfall.unseen.iter().map(|it| &it.disk);
+    let mut all: Vec<_> = missing.iter().chain(unseen).cloned().collect();
+    // Sticks and cards come and go.
+    all.retain(|it| SurveyedDisk::unexamined(it.clone()).bus.rank() == 0);
+    all.push(found.disk.clone());
+    let likely =
+        if hints.is_empty() { root_candidates(&all, false) } else { selected(hints, &all) };
+    let wins_tie = likely.contains(&&found.disk) && found.is_bootable() && shortfall.total() == 0;
+    likely.iter().any(|it| **it != found.disk) && !wins_tie
+}
+
+fn find_recorded(disk: &Disk, survey: &Survey, missing: &[Disk]) -> Option<usize> {
+    let present = survey.plain_disks();
+    let mut earlier = [&present[..], missing].concat();
+    // An unseen volume may be a twin that no agent has reported.
+    if id_hint(disk, &[]).is_none() {
+        let view = survey.view();
+        let twins = view.unseen().filter(|it| it.is_volume() && has_similar_size(&it.disk, disk));
+        earlier.extend(twins.map(|_| disk.clone()));
+    }
+    let twins = match recognize(disk, &earlier, &present) {
+        Recognized::At(index) => return Some(index),
+        Recognized::AnyOf(twins) => twins,
+        Recognized::Missing => return None,
+    };
+    // Twins without an id or a position differ only by their contents.
+    let the_one = |test: fn(&SurveyedDisk) -> bool| {
+        only(twins.iter().copied().filter(|it| test(&survey.disks[*it])))
+    };
+    // A blank twin may have replaced the system's disk, so data alone proves nothing.
+    let is_in_place = |index: &usize| present[*index].name == disk.name;
+    the_one(SurveyedDisk::is_bootable).or_else(|| {
+        the_one(|it| !it.is_blank())
+            .filter(|it| is_in_place(it) && !survey.disks[*it].has_file_systems())
+    })
 }

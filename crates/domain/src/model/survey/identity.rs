@@ -94,7 +94,7 @@ fn is_respelled(one: &str, other: &str) -> bool {
 }
 
 /// Whether the ids prove that these are two disks. WWNs of different lengths have different forms.
-fn has_other_ids(earlier: &Disk, now: &Disk) -> bool {
+pub(super) fn has_other_ids(earlier: &Disk, now: &Disk) -> bool {
     let wwns = wwn(earlier).zip(wwn(now)).filter(|(one, other)| one.len() == other.len());
     let has_same_wwn = wwns.as_ref().is_some_and(|(one, other)| one == other);
     let serials = serial(earlier).zip(serial(now));
@@ -196,13 +196,6 @@ pub fn pair(earlier: &[Disk], now: &[Disk]) -> Vec<Option<usize>> {
 pub fn missing(earlier: &[Disk], now: &[Disk]) -> Vec<Disk> {
     let pairs = earlier.iter().zip(pair(earlier, now));
     pairs.filter(|(_, index)| index.is_none()).map(|(disk, _)| disk.clone()).collect()
-}
-
-/// Whether an id of the two agrees. `None` if they have none of the same kind and form.
-#[must_use]
-pub fn have_same_id(one: &Disk, other: &Disk) -> Option<bool> {
-    let mut values = IDS.iter().filter_map(|id| id(one).zip(id(other)));
-    values.find(|(one, other)| one.len() == other.len()).map(|(one, other)| one == other)
 }
 
 /// Whether the sizes differ by no more than a BMC's rounding.

@@ -18,6 +18,8 @@ mod plan;
 mod previewed;
 pub mod protection;
 mod root;
+mod root_refusal;
+mod root_volume;
 mod view;
 
 use std::fmt;
@@ -30,7 +32,9 @@ pub use self::hints::Selector;
 pub use self::home::{Home, Place, Writer};
 pub use self::plan::{Assignment, DiskPlan, DiskRules, Fate, Work, plan};
 pub use self::previewed::{PreviewedDisks, ShownDisk};
-pub use self::root::{Replaced, RootRequest};
+pub(crate) use self::root::KERNEL_HINTS;
+pub use self::root::{Relocation, RootRequest};
+pub use self::root_volume::RootVolume;
 pub use self::view::{ListedMedium, MediumKind, View, join};
 use crate::model::node::{Disk, Inventory};
 
@@ -243,6 +247,17 @@ impl Survey {
         self.disks.iter().filter(|it| it.bus != Bus::Md && it.location != Location::Bmc)
     }
 
+    /// The built-in disks that report no capacity.
+    fn dead_disks(&self) -> impl Iterator<Item = &Disk> + Clone {
+        let is_dead = |it: &&SurveyedDisk| {
+            it.disk.size_bytes == 0
+                && it.access != Access::NoBlockDevice
+                && it.location == Location::Local
+                && it.bus.rank() == 0
+        };
+        self.disks.iter().filter(is_dead).map(|it| &it.disk)
+    }
+
     /// The arrays that run on a disk.
     pub fn arrays_on<'a>(&'a self, disk: &'a Disk) -> impl Iterator<Item = &'a SurveyedDisk> {
         self.disks.iter().filter(|it| it.members.contains(&disk.name))
@@ -298,6 +313,15 @@ impl SurveyedDisk {
     #[must_use]
     pub fn is_bootable(&self) -> bool {
         self.contents.as_ref().is_some_and(|it| it.boots_by_bios || it.boots_by_uefi)
+    }
+
+    fn has_file_systems(&self) -> bool {
+        self.contents.as_ref().is_some_and(|it| !it.signatures.is_empty() || !it.arrays.is_empty())
+    }
+
+    fn is_installer(&self) -> bool {
+        self.bus.rank() > 0
+            && self.contents.iter().flat_map(|it| &it.signatures).any(|it| it == "ISO 9660")
     }
 
     fn arrays(&self) -> &[ArrayId] {

@@ -129,13 +129,21 @@ pub(super) struct DiskFlags {
 
 /// Decides what `work` does to each disk.
 #[must_use]
-pub fn plan(survey: &Survey, rules: &DiskRules, work: &Work) -> DiskPlan {
-    let DeviceRules { rules, doubt } = &for_devices(survey, rules);
+pub fn plan(survey: &Survey, given: &DiskRules, work: &Work) -> DiskPlan {
+    let DeviceRules { rules, doubt } = &for_devices(survey, given);
     let mut refusals = Vec::from_iter(doubt.clone());
     let flags = disk_flags(survey, rules, &mut refusals);
-    let root = work.root.as_ref().map(|request| root::choose(survey, &flags, request));
+    let erases = work.others == Fate::Erased;
+    let root = work.root.as_ref().map(|it| root::choose(survey, &flags, &given.policy, it, erases));
     let root = root.and_then(|chosen| chosen.map_err(|it| refusals.push(it)).ok());
-    let is_own_root = work.root.as_ref().is_some_and(|it| it.is_own || it.kept.is_some());
+    // Whichever disks the protection means, such a write does not touch their data.
+    if work.others == Fate::Kept && root.is_some_and(|it| it.is_harmless) {
+        refusals.retain(|it| {
+            ![Reason::ProtectedDiskMissing, Reason::ProtectedDiskAtRisk].contains(&it.reason)
+        });
+    }
+    let root = root.map(|it| it.index);
+    let is_own_root = work.root.as_ref().is_some_and(|it| it.is_own);
     let mut fates = Vec::new();
     for (index, surveyed) in survey.disks.iter().enumerate() {
         let shared = cluster_file_system(surveyed).filter(|_| !rules.erase_shared_file_systems);

@@ -1,16 +1,23 @@
-//! Chooses the disk for a system.
+//! Chooses the disk for a system, for every verb and deploy interface. The first that applies:
+//!
+//! 1. A root volume that is newer than the system, if the hints allow it.
+//! 2. The system's disk, unless changed hints exclude it.
+//! 3. The disk that the request names, whatever it holds.
+//! 4. A blank disk that matches: the root volume, or else the first in Ironic's order. With
+//!    unchanged hints, the machine must be complete, because the system's disk may only be loose.
+//!
+//! On a machine without a system's disk, the disk of the last rule need not be blank.
 
-use serde::{Deserialize, Serialize};
-
-use super::identity::{Recognized, missing, recognize};
+use super::identity::{has_other_ids, has_similar_size};
 use super::plan::DiskFlags;
-use super::{Access, Location, Selector, Source, Survey, SurveyedDisk, list};
+use super::root_refusal as refusal;
+use super::{Home, Place, RootVolume, Selector, Shortfall, Source, Survey, Writer, list};
+use crate::model::Problem;
 use crate::model::disks::{Hints, ROOT_BYTES_MIN, has_operator, root_candidates};
-use crate::model::node::Disk;
-use crate::model::{Problem, Reason};
+use crate::model::node::{Disk, DiskPolicy};
 
-/// The hints that no other disk of the machine comes to match by itself.
-const EXACT_HINTS: [&str; 4] = ["serial", "wwn_with_extension", "wwn_vendor_extension", "by_path"];
+/// The hints that depend on the order in which the kernel finds the disks.
+pub(crate) const KERNEL_HINTS: [&str; 2] = ["name", "hctl"];
 
 /// The inputs for the choice of the root disk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -18,283 +25,316 @@ const EXACT_HINTS: [&str; 4] = ["serial", "wwn_with_extension", "wwn_vendor_exte
 pub struct RootRequest {
     /// The root device hints.
     pub hints: Hints,
-    /// The disk that the deployment must stay on. The hints do not apply then.
-    pub kept: Option<Disk>,
-    /// The disks of earlier boots, which show the ids that several disks share.
-    pub earlier: Vec<Disk>,
-    /// The system that a rebuild replaces.
-    pub replaced: Option<Replaced>,
-    /// Whether the disk that the hints select was accepted before, whatever its contents are.
+    /// The system's disk.
+    pub home: Option<Home>,
+    /// How the deployment may leave that disk.
+    pub relocation: Relocation,
+    /// The volume with `is_root_volume`.
+    pub volume: Option<RootVolume>,
+    /// The disks of earlier boots that the survey lacks.
+    pub missing: Vec<Disk>,
+    /// Whether the disk was accepted before, even if it has a cluster file system.
     pub is_own: bool,
 }
 
-/// The system that a rebuild replaces. The names are stored.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default)]
+/// How a deployment may leave the system's disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub struct Replaced {
-    /// The system's disk, and those of failed attempts since. Empty if they are not known.
-    pub disks: Vec<Disk>,
-    /// Whether an agent wrote it. An adopted system may be on any disk.
-    pub was_written: bool,
+pub enum Relocation {
+    /// For the disk that changed hints name.
+    #[default]
+    ByHints,
+    /// While that disk is present, only for a blank one. This is for a rebuild with the hints of
+    /// the node, whose caller may not know that they have changed.
+    ToBlank,
+    /// The request has dropped it, so that it is no better than a blank disk.
+    Reset,
+    /// Not at all. A conductor of an earlier version asks an agent for this.
+    Never,
 }
 
-impl Replaced {
-    /// The indexes of its disks in the survey. If they are not on record, a system is recognized by
-    /// being the only one on the machine.
+impl RootRequest {
+    /// The hints, unless they are only those that the root volume has left on the node.
+    pub(crate) fn own_hints(&self) -> Hints {
+        let is_of_volume = self.volume.as_ref().is_some_and(|it| it.hints() == self.hints);
+        if is_of_volume { Hints::new() } else { self.hints.clone() }
+    }
+
+    /// The system's disk, if the request asks for no other.
     #[must_use]
-    pub fn find(&self, earlier: &[Disk], survey: &Survey) -> Vec<usize> {
-        if !self.disks.is_empty() {
-            return self.disks.iter().filter_map(|it| find_kept(it, earlier, survey)).collect();
-        }
-        // The system may have been on a disk that is gone.
-        if !missing_disks(earlier, survey).is_empty() {
-            return Vec::new();
-        }
-        let local = usable(survey).filter(|it| survey.disks[*it].location == Location::Local);
-        let local: Vec<_> = local.collect();
-        let bootable = local.iter().copied().filter(|it| survey.disks[*it].is_bootable());
-        let fixed = preferred(survey, bootable.clone().collect());
-        // An adopted system may run from a card, while a data disk has an old boot loader.
-        let may_be_adopted =
-            |index: usize| !self.was_written && !is_installer(&survey.disks[index]);
-        let bootable: Vec<_> =
-            bootable.filter(|it| fixed.contains(it) || may_be_adopted(*it)).collect();
-        let has_file_systems = |index: usize| {
-            let contents = survey.disks[index].contents.as_ref();
-            contents.is_some_and(|it| !it.signatures.is_empty() || !it.arrays.is_empty())
-        };
-        match (&bootable[..], &preferred(survey, local)[..]) {
-            ([_], _) => bootable,
-            ([], [only]) if !has_file_systems(*only) => vec![*only],
-            _ => Vec::new(),
-        }
+    pub fn kept(&self) -> Option<&Home> {
+        let home = self.home.as_ref().filter(|_| self.relocation != Relocation::Reset);
+        home.filter(|it| it.is_meant_by(&self.own_hints()))
     }
 }
 
-fn is_installer(surveyed: &SurveyedDisk) -> bool {
-    surveyed.contents.iter().flat_map(|it| &it.signatures).any(|it| it == "ISO 9660")
+/// The root disk.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Root {
+    pub(super) index: usize,
+    /// Whether it is the system's disk, or a blank one in its place.
+    pub(super) is_harmless: bool,
 }
 
-/// The `earlier` disks that the survey lacks, and its dead ones. Sticks and cards come and go.
-fn missing_disks(earlier: &[Disk], survey: &Survey) -> Vec<Disk> {
-    let mut gone = missing(earlier, &survey.plain_disks());
-    gone.retain(|it| it.size_bytes > 0 && SurveyedDisk::unexamined(it.clone()).bus.rank() == 0);
-    let is_dead = |it: &&SurveyedDisk| {
-        it.disk.size_bytes == 0
-            && it.access != Access::NoBlockDevice
-            && it.location == Location::Local
-            && it.bus.rank() == 0
+struct Choice<'a> {
+    survey: &'a Survey,
+    flags: &'a DiskFlags,
+    request: &'a RootRequest,
+    hints: Hints,
+    selector: Selector,
+    /// The disks that may be written, and that the hints select.
+    matching: Vec<usize>,
+    /// Whether the order erases the disks before it writes one.
+    erases: bool,
+}
+
+pub(super) fn choose(
+    survey: &Survey,
+    flags: &DiskFlags,
+    policy: &DiskPolicy,
+    request: &RootRequest,
+    erases: bool,
+) -> Result<Root, Problem> {
+    // Without a look at the disks, only the rule that chose before can find such a system.
+    let home = request.home.as_ref().filter(|it| {
+        survey.source == Source::Agent || it.place != Place::Unknown(Writer::External)
+    });
+    let shortfall = home.map(|_| Shortfall::of(survey, &request.missing, policy));
+    let shortfall = shortfall.unwrap_or_default();
+    let found = home.and_then(|it| it.find(survey, &request.missing, &shortfall));
+    let found = found.filter(|it| !survey.is_member(&survey.disks[*it].disk));
+    let stays = found.filter(|it| request.kept().is_some() && !flags.is_protected[*it]);
+    let choice = Choice::new(survey, flags, request, erases);
+    let is_volume_first = home.is_none() || request.volume.as_ref().is_some_and(|it| it.is_unused);
+    let volume = choice.as_ref().ok().filter(|_| is_volume_first).map(Choice::volume);
+
+    let index = match (volume.transpose()?.flatten(), stays, home) {
+        (Some(volume), ..) => volume,
+        (None, Some(own), _) => match &survey.disks[own] {
+            it if it.is_usable() => own,
+            it => return Err(refusal::changed(&it.disk, it.access.obstacle().unwrap_or_default())),
+        },
+        (None, None, Some(home)) => choice?.instead_of(home, found, &shortfall)?,
+        (None, None, None) => choice?.without_home()?,
     };
-    gone.extend(survey.physical().filter(is_dead).map(|it| it.disk.clone()));
-    gone
+    let is_harmless = found == Some(index) || (home.is_some() && survey.disks[index].is_blank());
+    Ok(Root { index, is_harmless })
+}
+
+impl<'a> Choice<'a> {
+    fn new(
+        survey: &'a Survey,
+        flags: &'a DiskFlags,
+        request: &'a RootRequest,
+        erases: bool,
+    ) -> Result<Self, Problem> {
+        let hints = request.own_hints();
+        let selector = Selector::new("root_device", &hints, survey)?;
+        let mut choice =
+            Self { survey, flags, request, hints, selector, matching: Vec::new(), erases };
+        let allowed = usable(survey).filter(|it| choice.is_allowed(*it));
+        choice.matching =
+            allowed.filter(|it| choice.selector.selects(&survey.disks[*it])).collect();
+        Ok(choice)
+    }
+
+    /// An operator who identifies a remote volume has asked for it.
+    fn is_allowed(&self, index: usize) -> bool {
+        !self.flags.is_protected[index]
+            && (self.selector.0.identify_one_disk() || !self.flags.is_remote[index])
+    }
+
+    fn is_blank(&self, index: usize) -> bool {
+        self.erases || self.survey.disks[index].is_blank()
+    }
+
+    /// The root volume, if it exists and the hints allow it.
+    fn volume(&self) -> Result<Option<usize>, Problem> {
+        let Some(volume) = self.request.volume.as_ref().filter(|it| it.exists(self.survey)) else {
+            return Ok(None);
+        };
+        match volume.find(self.survey) {
+            None if self.hints.is_empty() => {
+                Err(refusal::unknown_volume(&volume.volume.volume_name, self.survey))
+            }
+            found => Ok(found.filter(|it| self.matching.contains(it))),
+        }
+    }
+
+    /// `found` is the system's disk in this boot.
+    fn instead_of(
+        &self,
+        home: &Home,
+        found: Option<usize>,
+        shortfall: &Shortfall,
+    ) -> Result<usize, Problem> {
+        let Self { survey, request, .. } = self;
+        let own = found.filter(|it| self.matching.contains(it));
+        let chosen = own.filter(|_| request.relocation != Relocation::Reset);
+        if let Some(index) = chosen.or_else(|| self.named(home, found)) {
+            return Ok(index);
+        }
+        let lost = request.kept().and_then(Home::disk);
+        let refuse = |disk, rest: &str| {
+            let cause = match found {
+                Some(_) => "properties.skip_block_devices protects it".to_owned(),
+                None => format!("it is not recognized among {}", list(&survey.disks)),
+            };
+            refusal::changed(disk, &format!("{cause}; {rest}"))
+        };
+        let may_be_loose = found.is_none() && shortfall.total() > 0;
+        if let Some(disk) = lost.filter(|_| may_be_loose || request.relocation == Relocation::Never)
+        {
+            return Err(refuse(
+                disk,
+                "a disk is missing, so no other is taken for its replacement",
+            ));
+        }
+        // The system may run from a card or a stick, beside disks with its data.
+        let is_alike = |it: &usize| {
+            home.disk().is_some_and(|disk| has_similar_size(&survey.disks[*it].disk, disk))
+        };
+        let alike: Vec<_> = self.matching.iter().copied().filter(is_alike).collect();
+        let mut candidates = match (self.candidates(), lost) {
+            (Err(problem), Some(disk)) if alike.is_empty() => {
+                return Err(refuse(disk, &problem.message));
+            }
+            (Err(problem), None) if own.is_none() => return Err(problem),
+            (candidates, _) => candidates.unwrap_or_default(),
+        };
+        let others = candidates.clone();
+        // Where the contents are unknown, only the size shows a replacement.
+        let is_replacement = |it: &usize| {
+            let is_only = alike == [*it] || usable(survey).count() == 1;
+            self.is_blank(*it)
+                || (survey.disks[*it].contents.is_none() && is_only && found.is_none())
+        };
+        if lost.is_some() && alike.iter().any(is_replacement) {
+            candidates.clone_from(&alike);
+        }
+        candidates.retain(|it| is_replacement(it) && Some(*it) != own);
+        candidates.extend(own);
+        if let Some(volume) = self.volume()?.filter(|it| self.is_blank(*it) || Some(*it) == own) {
+            return Ok(volume);
+        }
+        let best = self.best(preferred(survey, candidates));
+        let first = own.filter(|it| best.contains(it)).or_else(|| best.first().copied());
+        first.ok_or_else(|| match lost {
+            Some(disk) => refuse(disk, &refusal::contents(survey, &others)),
+            None => refusal::other_data(survey, &others),
+        })
+    }
+
+    /// The disk that the request names: by an id, or as the only match of changed hints.
+    fn named(&self, home: &Home, found: Option<usize>) -> Option<usize> {
+        let [only] = self.matching[..] else { return None };
+        let Self { request, hints, selector: Selector(parsed), .. } = self;
+        let is_link = hints.get("name").is_some_and(|it| it.contains("/dev/disk/"));
+        // Once a disk has failed, a data disk may get its kernel name, or be the only one left with
+        // its model, or with the short WWN that all volumes of a controller share.
+        let dead = self.survey.dead_disks();
+        let mut gone = request.missing.iter().chain(dead).filter(|it| parsed.selects(it));
+        let is_id = (parsed.identify_one_disk() || is_link)
+            && !has_operator(hints)
+            && (is_link
+                || hints.contains_key("by_path")
+                || !gone.clone().any(|it| has_other_ids(it, &self.survey.disks[only].disk)));
+        let is_changed = !hints.is_empty() && request.kept().is_none() && gone.next().is_none();
+        // Nothing shows which kernel name an unrecorded disk has had.
+        let is_clear =
+            home.disk().is_some() || KERNEL_HINTS.iter().all(|it| !hints.contains_key(*it));
+        let is_named = match request.relocation {
+            Relocation::ByHints => is_id || (is_changed && is_clear),
+            Relocation::Reset => is_id || is_changed,
+            Relocation::ToBlank => is_id && found.is_none(),
+            Relocation::Never => false,
+        };
+        is_named.then_some(only)
+    }
+
+    fn without_home(&self) -> Result<usize, Problem> {
+        let disks = &self.survey.disks;
+        let candidates = self.candidates()?;
+        let best = self.best(candidates.clone());
+        // ironic-python-agent takes the first of equal disks.
+        let takes_first = best.len() == 1 || self.survey.source == Source::PythonAgent;
+        let first = best.iter().copied().find(|it| takes_first || self.is_blank(*it));
+        let first = first.ok_or_else(|| refusal::tie(self.survey, &best))?;
+        if self.erases || !disks[first].has_file_systems() || disks[first].is_bootable() {
+            return Ok(first);
+        }
+        // This is a data disk, and Ironic may well have chosen another.
+        let is_card = |it: &usize| {
+            !candidates.contains(it)
+                && !disks[*it].is_installer()
+                && (ROOT_BYTES_MIN..disks[first].disk.size_bytes)
+                    .contains(&disks[*it].disk.size_bytes)
+        };
+        if self.hints.is_empty() {
+            let has_card = self.matching.iter().any(is_card);
+            return if has_card {
+                Err(refusal::other_data(self.survey, &[first]))
+            } else {
+                Ok(first)
+            };
+        }
+        Ok(only(candidates.into_iter().filter(|it| disks[*it].is_bootable())).unwrap_or(first))
+    }
+
+    /// The matching disks that a default may choose.
+    fn candidates(&self) -> Result<Vec<usize>, Problem> {
+        let survey = self.survey;
+        let mut candidates = preferred(survey, self.matching.clone());
+        if candidates.is_empty() {
+            let (allowed, left_out): (Vec<_>, Vec<_>) =
+                usable(survey).partition(|it| self.is_allowed(*it));
+            return Err(refusal::none_matches(survey, &self.hints, &allowed, &left_out));
+        }
+        if self.hints.is_empty() && candidates.len() > 1 {
+            let is_large = |index: &usize| {
+                let disk = &survey.disks[*index].disk;
+                disk.size_bytes >= ROOT_BYTES_MIN || disk.name == "/dev/md0"
+            };
+            if !candidates.iter().any(is_large) {
+                return Err(refusal::too_small(survey, &candidates));
+            }
+            candidates.retain(is_large);
+        }
+        Ok(candidates)
+    }
+
+    /// Those that qualify equally, by their position, which outlasts the kernel's order.
+    fn best(&self, mut candidates: Vec<usize>) -> Vec<usize> {
+        let disk = |index: &usize| &self.survey.disks[*index].disk;
+        let has_hints = !self.hints.is_empty();
+        let is_python = self.survey.source == Source::PythonAgent;
+        let disks: Vec<_> = candidates.iter().map(disk).cloned().collect();
+        let best = root_candidates(&disks, has_hints);
+        candidates.retain(|it| (is_python && has_hints) || best.contains(&disk(it)));
+        if !is_python {
+            candidates.sort_by_key(|it| (disk(it).by_path.len(), &disk(it).by_path));
+        }
+        candidates
+    }
 }
 
 /// The disks that can be written, with an array in place of its members.
-fn usable(survey: &Survey) -> impl Iterator<Item = usize> {
+pub(super) fn usable(survey: &Survey) -> impl Iterator<Item = usize> {
     (0..survey.disks.len()).filter(|index| {
         let surveyed = &survey.disks[*index];
         surveyed.is_usable() && !survey.is_member(&surveyed.disk)
     })
 }
 
-/// Twins without an id or a position differ only by their contents.
-fn find_kept(disk: &Disk, earlier: &[Disk], survey: &Survey) -> Option<usize> {
-    let twins = match recognize(disk, earlier, &survey.plain_disks()) {
-        Recognized::At(index) => return Some(index),
-        Recognized::AnyOf(twins) => twins,
-        Recognized::Missing => return None,
-    };
-    let only = |test: fn(&SurveyedDisk) -> bool| {
-        let mut passed = twins.iter().filter(|index| test(&survey.disks[**index]));
-        passed.next().filter(|_| passed.next().is_none()).copied()
-    };
-    if twins.iter().all(|index| survey.disks[*index].is_blank()) {
-        return twins.iter().copied().min_by_key(|it| survey.disks[*it].disk.name != disk.name);
-    }
-    // A blank twin may have replaced the system's disk, so data alone proves nothing.
-    let is_in_place = |index: &usize| survey.disks[*index].disk.name == disk.name;
-    only(SurveyedDisk::is_bootable).or_else(|| only(|it| !it.is_blank()).filter(is_in_place))
-}
-
 /// The disks whose bus has the best rank.
-fn preferred(survey: &Survey, mut indexes: Vec<usize>) -> Vec<usize> {
+pub(super) fn preferred(survey: &Survey, mut indexes: Vec<usize>) -> Vec<usize> {
     let rank = |index: &usize| survey.disks[*index].bus.rank();
     let best = indexes.iter().map(rank).min();
     indexes.retain(|index| Some(rank(index)) == best);
     indexes
 }
 
-pub(super) fn choose(
-    survey: &Survey,
-    flags: &DiskFlags,
-    request: &RootRequest,
-) -> Result<usize, Problem> {
-    if let Some(kept) = &request.kept {
-        return keep(survey, flags, kept, &request.earlier);
-    }
-    let selector = Selector::new("root_device", &request.hints, survey)?;
-    // An operator who identifies a remote volume has asked for it.
-    let allows_remote = selector.0.identify_one_disk();
-    let (allowed, left_out): (Vec<_>, Vec<_>) = usable(survey).partition(|index| {
-        !flags.is_protected[*index] && (allows_remote || !flags.is_remote[*index])
-    });
-    let matching = allowed.iter().copied().filter(|index| selector.selects(&survey.disks[*index]));
-    let matching: Vec<_> = matching.collect();
-    let has_hints = !request.hints.is_empty();
-    // Once the system's disk has failed, a data disk may get its kernel name, or be the only one
-    // left with its model, or with the short WWN that all volumes of a controller share.
-    let is_exact = selector.0.name_one_disk()
-        && !has_operator(&request.hints)
-        && EXACT_HINTS.iter().any(|it| request.hints.contains_key(*it));
-    let is_remainder = request.replaced.is_some()
-        && !is_exact
-        && missing_disks(&request.earlier, survey).iter().any(|it| selector.0.selects(it));
-    if let (true, [only]) = (has_hints && !is_remainder, &matching[..]) {
-        return Ok(*only);
-    }
-    let mut candidates = preferred(survey, matching.clone());
-    if !has_hints && candidates.len() > 1 {
-        let is_large = |index: &usize| {
-            let surveyed = &survey.disks[*index];
-            surveyed.disk.size_bytes >= ROOT_BYTES_MIN || surveyed.disk.name == "/dev/md0"
-        };
-        if !candidates.iter().any(is_large) {
-            return Err(too_small(survey, &candidates));
-        }
-        candidates.retain(is_large);
-    }
-    if let Some(replaced) = request.replaced.as_ref().filter(|_| !candidates.is_empty()) {
-        check_system_is_known(survey, replaced, &request.earlier)?;
-        let own = replaced.find(&request.earlier, survey);
-        // The system may run from a card or a stick, beside disks with its data.
-        let on_card = matching.iter().filter(|it| own.contains(it) && !candidates.contains(it));
-        candidates.extend(on_card.copied().collect::<Vec<_>>());
-        candidates = preferred(survey, without_other_data(survey, candidates, replaced, &own)?);
-    }
-    let disks: Vec<_> = candidates.iter().map(|it| survey.disks[*it].disk.clone()).collect();
-    // ironic-python-agent takes the first of equal disks.
-    let takes_first = survey.source == Source::PythonAgent;
-    let best = root_candidates(&disks, has_hints);
-    candidates.retain(|it| (takes_first && has_hints) || best.contains(&&survey.disks[*it].disk));
-    match candidates[..] {
-        [] => Err(none_matches(survey, &request.hints, &allowed, &left_out)),
-        [first, ..] if takes_first || candidates.len() == 1 => Ok(first),
-        _ => Err(Problem::new(
-            Reason::AmbiguousRootDevice,
-            format!(
-                "several disks match: {}; name one with a root_device hint such as serial",
-                listed(survey, &candidates)
-            ),
-        )),
-    }
-}
-
-fn keep(
-    survey: &Survey,
-    flags: &DiskFlags,
-    kept: &Disk,
-    earlier: &[Disk],
-) -> Result<usize, Problem> {
-    let detail = match find_kept(kept, earlier, survey) {
-        None => format!("it is not recognized among {}", list(&survey.disks)),
-        Some(index) if flags.is_protected[index] => {
-            "properties.skip_block_devices protects it".to_owned()
-        }
-        Some(index) if usable(survey).any(|it| it == index) => return Ok(index),
-        Some(index) => {
-            survey.disks[index].access.obstacle().unwrap_or("it is a member of an array").to_owned()
-        }
-    };
-    let message =
-        format!("the root disk {kept} is not available, and nothing was written: {detail}");
-    Err(Problem::new(Reason::RootDiskChanged, message))
-}
-
-/// If a disk is missing, a system on another one may or may not be the one to replace.
-fn check_system_is_known(
-    survey: &Survey,
-    replaced: &Replaced,
-    earlier: &[Disk],
-) -> Result<(), Problem> {
-    let gone = missing_disks(earlier, survey);
-    let bootable = survey.physical().find(|it| it.is_bootable() && it.bus.rank() == 0);
-    let Some((gone, bootable)) = gone.first().zip(bootable).filter(|_| replaced.disks.is_empty())
-    else {
-        return Ok(());
-    };
-    let message = format!(
-        "the disk of the system that this rebuild replaces is not on record, and nothing was \
-         written: {gone} is missing or has failed, so {} may hold other data; name the disk with a \
-         root_device hint such as serial",
-        bootable.disk
-    );
-    Err(Problem::new(Reason::AmbiguousRootDevice, message))
-}
-
-fn without_other_data(
-    survey: &Survey,
-    candidates: Vec<usize>,
-    replaced: &Replaced,
-    own: &[usize],
-) -> Result<Vec<usize>, Problem> {
-    // Without a record or a survey of the disks, only the rule that chose before can find the
-    // system.
-    if survey.source != Source::Agent && replaced.disks.is_empty() && replaced.was_written {
-        return Ok(candidates);
-    }
-
-    let (free, used): (Vec<_>, Vec<_>) =
-        candidates.into_iter().partition(|it| own.contains(it) || survey.disks[*it].is_blank());
-    if !free.is_empty() {
-        return Ok(free);
-    }
-    let describe = |index: &usize| match &survey.disks[*index] {
-        SurveyedDisk { disk, contents: Some(contents), .. } => format!("{disk} holds {contents}"),
-        SurveyedDisk { disk, .. } => format!("{disk} was not examined"),
-    };
-    let message = format!(
-        "a rebuild does not choose a disk that may hold other data than the system that it \
-         replaces, and nothing was written: {}; name the disk with a root_device hint such as serial",
-        used.iter().map(describe).collect::<Vec<_>>().join("; ")
-    );
-    Err(Problem::new(Reason::AmbiguousRootDevice, message))
-}
-
-fn listed(survey: &Survey, indexes: &[usize]) -> String {
-    list(indexes.iter().map(|index| &survey.disks[*index]))
-}
-
-fn too_small(survey: &Survey, indexes: &[usize]) -> Problem {
-    let message = format!(
-        "no disk matches root device hints (none given): among several disks, the default is the \
-         smallest of at least 4 GiB, and these are all smaller: {}; name one with a root_device \
-         hint such as serial",
-        listed(survey, indexes)
-    );
-    Problem::new(Reason::NoRootDevice, message)
-}
-
-fn none_matches(survey: &Survey, hints: &Hints, allowed: &[usize], left_out: &[usize]) -> Problem {
-    let given: Vec<_> = hints.iter().map(|(name, value)| format!("{name}: {value}")).collect();
-    let given = if given.is_empty() { "(none given)".to_owned() } else { given.join(", ") };
-    let mut parts = vec![
-        format!("no disk matches root device hints {given}"),
-        format!("found: {}", listed(survey, allowed)),
-    ];
-    if !left_out.is_empty() {
-        let names: Vec<_> =
-            left_out.iter().map(|it| survey.disks[*it].disk.name.as_str()).collect();
-        parts.push(format!(
-            "left out: {} (by properties.skip_block_devices, or remote and not named by wwn or serial)",
-            names.join(", ")
-        ));
-    }
-    for surveyed in survey.physical() {
-        let array = survey.arrays_on(&surveyed.disk).next();
-        let obstacle = array.map(|it| format!("it is a member of {}", it.disk.name));
-        let obstacle = obstacle.or_else(|| surveyed.access.obstacle().map(str::to_owned));
-        parts.extend(obstacle.map(|obstacle| format!("not {}: {obstacle}", surveyed.disk)));
-    }
-    Problem::new(Reason::NoRootDevice, parts.join("; "))
+pub(super) fn only(indexes: impl IntoIterator<Item = usize>) -> Option<usize> {
+    let mut indexes = indexes.into_iter();
+    indexes.next().filter(|_| indexes.next().is_none())
 }

@@ -1,28 +1,45 @@
 //! The choice of the disk for a system.
 
-use bessemer_domain::model::survey::{Access, Location, Replaced};
+use bessemer_domain::model::survey::{Access, Home, Location, Place, Relocation, Writer};
 
 use super::*;
 
 /// The name of the chosen disk, or the refusal.
 fn chosen(disks: &[SurveyedDisk], request: RootRequest) -> String {
-    let plan = deploying(&survey(disks.to_vec()), &DiskRules::default(), request);
+    chosen_after(&[], disks, request)
+}
+
+/// [`chosen`] on a machine that had the `earlier` disks.
+fn chosen_after(
+    earlier: &[SurveyedDisk],
+    disks: &[SurveyedDisk],
+    mut request: RootRequest,
+) -> String {
+    let known = seen_in_turn([survey(earlier.to_vec()), survey(disks.to_vec())]);
+    request.missing = known.missing;
+    let plan = deploying(&known.survey, &DiskRules::default(), request);
     match plan.root {
         Some(index) => disks[index].disk.name.replace("/dev/", ""),
         None => outcome(plan),
     }
 }
 
-fn keeping(kept: &SurveyedDisk, earlier: &[SurveyedDisk]) -> RootRequest {
-    with(RootRequest::default(), |it| {
-        it.kept = Some(kept.disk.clone());
-        it.earlier = earlier.iter().map(|it| it.disk.clone()).collect();
+/// A request with the hints by which the system was written to this disk.
+fn keeping(kept: &SurveyedDisk, pairs: &[(&str, &str)]) -> RootRequest {
+    with(hinted(pairs), |it| {
+        it.home = Some(Home::new(Place::Disk(kept.disk.clone()), hints(pairs)))
     })
 }
 
-fn replacing(disks: &[Disk], pairs: &[(&str, &str)]) -> RootRequest {
-    let replaced = with(Replaced::default(), |it| it.disks = disks.to_vec());
-    with(hinted(pairs), |it| it.replaced = Some(replaced))
+/// A request with the hints with which the system was adopted.
+fn adopted(pairs: &[(&str, &str)]) -> RootRequest {
+    with(hinted(pairs), |it| {
+        it.home = Some(Home::new(Place::Unknown(Writer::Adoption), hints(pairs)))
+    })
+}
+
+fn changed(request: RootRequest, pairs: &[(&str, &str)]) -> RootRequest {
+    with(request, |it| it.hints = hints(pairs))
 }
 
 #[test]
@@ -56,7 +73,7 @@ fn stick_or_card_is_chosen_only_by_a_hint_or_as_the_only_disk() {
         assert_eq!(chosen(&disks[..2], hinted(&[])), "sdb");
         assert_eq!(chosen(&disks[..2], hinted(&[("rotational", "false")])), "sdb");
         assert_eq!(chosen(&disks, hinted(&[("serial", "STICK")])), "sda");
-        assert_has(&chosen(&disks, hinted(&[])), &["AMBIGUOUS_ROOT_DEVICE"]);
+        assert_eq!(chosen(&disks, hinted(&[])), "sdb");
     }
 }
 
@@ -79,7 +96,8 @@ fn protected_disk_is_never_the_root_disk() {
     let plan = |request| outcome(deploying(&survey, &protecting("serial", "A"), request));
     assert_eq!(plan(hinted(&[])), "protected, written");
     assert_has(&plan(hinted(&[("serial", "A")])), &["left out: /dev/a (by properties.skip_block"]);
-    assert_has(&plan(keeping(&survey.disks[0], &[])), &["ROOT_DISK_CHANGED", "protects it"]);
+    let own = keeping(&survey.disks[0], &[("size", "10")]);
+    assert_has(&plan(own), &["ROOT_DISK_CHANGED", "protects it"]);
 }
 
 #[test]
@@ -103,74 +121,100 @@ fn refusal_lists_the_disks() {
     let small = [blank("sda", 2, "A"), blank("sdb", 3, "B")];
     assert_has(&chosen(&small, hinted(&[])), &["NO_ROOT_DEVICE", "4 GiB"]);
 
-    let disks = [blank("sda", 50, "A"), blank("sdb", 50, "B"), blank("sdc", 100, "C")];
+    let disks = [data("sda", 50, "A"), data("sdb", 50, "B"), blank("sdc", 100, "C")];
     let refusal = chosen(&disks, hinted(&[]));
     assert_has(&refusal, &["AMBIGUOUS_ROOT_DEVICE", "sda", "sdb"]);
     assert!(!refusal.contains("sdc"), "{refusal}");
 }
 
 #[test]
-fn rebuild_keeps_its_disk_or_stops() {
+fn system_keeps_its_disk_or_gets_its_blank_replacement() {
     let zeros = |it| with(it, |it: &mut SurveyedDisk| it.disk.wwn = "0x0000000000000000".into());
     let earlier = [system("sda", 8, "SYS"), data("sdb", 16, "DATA")].map(zeros);
-    let request = || keeping(&earlier[0], &earlier);
-    assert_eq!(
-        chosen(&[data("sda", 16, "DATA"), system("sdb", 8, "SYS")].map(zeros), request()),
-        "sdb"
-    );
-    let replaced = [data("sda", 16, "DATA"), blank("sdb", 8, "NEW")].map(zeros);
-    assert_has(&chosen(&replaced, request()), &["ROOT_DISK_CHANGED", "serial SYS"]);
+    let beside = |root| {
+        chosen_after(
+            &earlier,
+            &[data("sda", 16, "DATA"), root].map(zeros),
+            keeping(&earlier[0], &[]),
+        )
+    };
+    assert_eq!(beside(system("sdb", 8, "SYS")), "sdb");
+    assert_eq!(beside(blank("sdb", 8, "NEW")), "sdb");
+    assert_eq!(beside(blank("sdb", 32, "NEW")), "sdb");
+    assert_has(&beside(data("sdb", 8, "USED")), &["ROOT_DISK_CHANGED", "serial SYS", "holds xfs"]);
+}
+
+#[test]
+fn blank_disk_replaces_no_disk_that_may_be_loose_unless_the_request_drops_that() {
+    let earlier = [system("sda", 8, "SYS"), blank("sdb", 8, "FREE")];
+    let request = keeping(&earlier[0], &[]);
+    assert_has(&chosen_after(&earlier, &earlier[1..], request.clone()), &["a disk is missing"]);
+    let reset = with(request, |it| it.relocation = Relocation::Reset);
+    assert_eq!(chosen_after(&earlier, &earlier[1..], reset), "sdb");
+}
+
+#[test]
+fn changed_hints_of_the_node_do_not_move_a_rebuild_onto_data() {
+    let disks = [system("sda", 8, "SYS"), data("sdb", 16, "DATA")];
+    for pairs in [[("serial", "DATA")], [("size", "16")]] {
+        let request = changed(keeping(&disks[0], &[]), &pairs);
+        assert_eq!(chosen(&disks, request.clone()), "sdb");
+        let of_node = with(request, |it| it.relocation = Relocation::ToBlank);
+        assert_has(&chosen(&disks, of_node), &["AMBIGUOUS_ROOT_DEVICE", "in the request"]);
+    }
 }
 
 #[test]
 fn twins_without_ids_are_told_apart_by_their_contents() {
-    let earlier = [blank("vda", 8, ""), blank("vdb", 8, "")];
-    let request = || keeping(&earlier[0], &earlier);
+    let request = || keeping(&blank("vda", 8, ""), &[]);
     assert_eq!(chosen(&[data("vda", 8, ""), system("vdb", 8, "")], request()), "vdb");
     let two_systems = [system("vda", 8, ""), system("vdb", 8, "")];
     assert_has(&chosen(&two_systems, request()), &["ROOT_DISK_CHANGED"]);
-    let replaced = [blank("vda", 8, ""), data("vdb", 8, "")];
-    assert_has(&chosen(&replaced, request()), &["ROOT_DISK_CHANGED"]);
+    assert_eq!(chosen(&[data("vda", 8, ""), blank("vdb", 8, "")], request()), "vdb");
+    assert_has(
+        &chosen_after(&two_systems, &[data("vda", 8, "")], request()),
+        &["ROOT_DISK_CHANGED"],
+    );
 }
 
 #[test]
-fn no_default_rule_chooses_other_data_in_a_rebuild() {
-    let old = [disk("sda", 8, "SYS")];
-    let disks = [data("sda", 16, "DATA"), blank("sdb", 32, "NEW")];
-    for pairs in [&[][..], &[("size", ">= 8")]] {
-        assert_eq!(chosen(&disks, replacing(&old, pairs)), "sdb");
-    }
-    assert_has(&chosen(&disks[..1], replacing(&old, &[])), &["AMBIGUOUS", "holds xfs", "hint"]);
-    assert_eq!(chosen(&disks, replacing(&old, &[("serial", "DATA")])), "sda");
+fn data_disk_is_not_preferred_to_a_smaller_card() {
+    let disks = [on(Bus::Mmc, blank("mmcblk0", 8, "CARD")), data("sda", 16, "DATA")];
+    assert_has(&chosen(&disks, hinted(&[])), &["AMBIGUOUS_ROOT_DEVICE", "holds xfs"]);
+}
+
+#[test]
+fn loose_hints_prefer_an_unknown_system_to_a_data_disk() {
+    let disks = [system("sda", 8, "Z"), data("sdb", 16, "A")];
+    assert_eq!(chosen(&disks, hinted(&[("size", ">= 6")])), "sda");
 }
 
 #[test]
 fn adopted_system_is_recognized_if_it_is_the_only_one() {
     let disks = [data("sda", 8, "DATA"), system("sdb", 16, "SYS"), system("sdc", 32, "OTHER")];
-    assert_eq!(chosen(&disks[..2], replacing(&[], &[])), "sdb");
-    assert_has(&chosen(&disks, replacing(&[], &[])), &["AMBIGUOUS_ROOT_DEVICE"]);
+    assert_eq!(chosen(&disks[..2], adopted(&[])), "sdb");
+    assert_has(&chosen(&disks, adopted(&[])), &["AMBIGUOUS_ROOT_DEVICE"]);
 }
 
 #[test]
 fn adopted_system_on_a_stick_stays_there_unless_a_disk_is_blank() {
     let stick = on(Bus::Usb, system("sda", 8, "STICK"));
     let unrecognized = holding(disk("sdb", 16, "DATA"), |_| {});
-    assert_eq!(chosen(&[stick.clone(), unrecognized], replacing(&[], &[])), "sda");
-    assert_eq!(chosen(&[stick, blank("sdb", 16, "NEW")], replacing(&[], &[])), "sdb");
+    assert_eq!(chosen(&[stick.clone(), unrecognized], adopted(&[])), "sda");
+    assert_eq!(chosen(&[stick, blank("sdb", 16, "NEW")], adopted(&[])), "sdb");
 }
 
 #[test]
 fn remaining_disk_is_not_taken_for_an_adopted_system_whose_disk_may_be_gone() {
-    let request = |pairs| {
-        let earlier = vec![disk("sda", 8, "SYS"), disk("sdb", 16, "DATA")];
-        with(replacing(&[], pairs), |it| it.earlier = earlier)
-    };
-    let disks = [system("sda", 16, "DATA")];
+    let earlier = [system("sda", 8, "SYS"), system("sdb", 16, "DATA")];
+    let chosen = |pairs| chosen_after(&earlier, &[system("sda", 16, "DATA")], adopted(pairs));
     for pairs in [&[][..], &[("rotational", "false")]] {
-        assert_has(&chosen(&disks, request(pairs)), &["AMBIGUOUS_ROOT_DEVICE", "other data"]);
+        assert_has(&chosen(pairs), &["AMBIGUOUS_ROOT_DEVICE", "other data"]);
     }
-    assert_eq!(chosen(&disks, request(&[("serial", "DATA")])), "sda");
-    assert_eq!(chosen(&disks, request(&[("size", "16")])), "sda");
+    assert_eq!(chosen(&[("serial", "DATA")]), "sda");
+    assert_eq!(chosen(&[("size", "16")]), "sda");
+    let replaced = [blank("sda", 8, "NEW"), earlier[1].clone()];
+    assert_eq!(chosen_after(&earlier, &replaced, adopted(&[])), "sda");
 }
 
 #[test]
@@ -181,11 +225,12 @@ fn link_of_an_nvme_namespace_is_understood() {
 
 #[test]
 fn adopted_system_is_not_left_for_the_replacement_of_a_data_disk() {
-    let earlier = vec![disk("sda", 8, "SYS"), disk("sdb", 16, "DATA")];
-    let request = with(replacing(&[], &[]), |it| it.earlier = earlier);
-    let disks = [system("sda", 8, "SYS"), blank("sdb", 16, "NEW")];
-    assert_has(&chosen(&disks, request.clone()), &["AMBIGUOUS_ROOT_DEVICE", "serial DATA"]);
-    assert_eq!(chosen(&disks[1..], request), "sdb");
+    for gib in [8, 16] {
+        let earlier = [system("sda", 8, "SYS"), data("sdb", gib, "DATA")];
+        let disks = [system("sda", 8, "SYS"), blank("sdb", gib, "NEW")];
+        assert_eq!(chosen_after(&earlier, &disks, adopted(&[])), "sda");
+        assert_eq!(chosen_after(&earlier, &disks[1..], adopted(&[])), "sdb");
+    }
 }
 
 #[test]
@@ -193,28 +238,26 @@ fn survivor_is_not_taken_for_a_dead_or_replaced_root_disk() {
     let dead = with(blank("sda", 0, "SYS"), |it| it.access = Access::NoCapacity);
     let disks = [dead, holding(disk("sdb", 16, "DATA"), |_| {})];
     for pairs in [&[][..], &[("rotational", "false")]] {
-        assert_has(&chosen(&disks, replacing(&[], pairs)), &["AMBIGUOUS_ROOT_DEVICE"]);
+        assert_has(&chosen(&disks, adopted(pairs)), &["AMBIGUOUS_ROOT_DEVICE"]);
     }
-    let earlier = vec![disk("sda", 8, "A"), disk("sdb", 8, "B")];
-    let request = replacing(&earlier[..1], &[("serial", "<or> A <or> B")]);
+    let earlier = [system("sda", 8, "A"), data("sdb", 8, "B")];
+    let request = keeping(&earlier[0], &[("serial", "<or> A <or> B")]);
     let disks = [blank("sda", 8, "NEW"), data("sdb", 8, "B")];
-    let refusal = chosen(&disks, with(request, |it| it.earlier = earlier));
-    assert_has(&refusal, &["AMBIGUOUS_ROOT_DEVICE", "holds xfs"]);
+    assert_has(&chosen_after(&earlier, &disks, request), &["ROOT_DISK_CHANGED", "holds xfs"]);
 }
 
 #[test]
 fn data_disk_that_gets_the_name_of_a_failed_system_disk_is_not_chosen() {
-    let request = with(replacing(&[], &[("name", "/dev/sda")]), |it| {
-        it.earlier = vec![disk("sda", 8, "SYS")];
-    });
-    assert_has(&chosen(&[data("sda", 16, "DATA")], request.clone()), &["AMBIGUOUS_ROOT_DEVICE"]);
-    assert_eq!(chosen(&[blank("sda", 16, "NEW")], request), "sda");
+    let earlier = [system("sda", 8, "SYS")];
+    let chosen = |disk| chosen_after(&earlier, &[disk], adopted(&[("name", "/dev/sda")]));
+    assert_has(&chosen(data("sda", 16, "DATA")), &["AMBIGUOUS_ROOT_DEVICE"]);
+    assert_eq!(chosen(blank("sda", 16, "NEW")), "sda");
 }
 
 #[test]
 fn adopted_system_may_be_on_a_card_beside_a_bootable_disk() {
     let mut disks = [on(Bus::Usb, system("sda", 8, "CARD")), system("sdb", 16, "DISK")];
-    assert_has(&chosen(&disks, replacing(&[], &[])), &["AMBIGUOUS_ROOT_DEVICE"]);
+    assert_has(&chosen(&disks, adopted(&[])), &["AMBIGUOUS_ROOT_DEVICE"]);
     disks[0].contents.as_mut().unwrap().signatures.push("ISO 9660".to_owned());
-    assert_eq!(chosen(&disks, replacing(&[], &[])), "sdb");
+    assert_eq!(chosen(&disks, adopted(&[])), "sdb");
 }

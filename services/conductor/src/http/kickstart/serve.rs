@@ -14,6 +14,7 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{
     Deployment, INSTALLER_MESSAGE_CHARACTERS_MAX, InstallerStatus, Node, names_image_file,
 };
+use bessemer_domain::queries::disks::installer_hints;
 use bytes::Bytes;
 use http::StatusCode;
 use serde::Deserialize;
@@ -92,7 +93,9 @@ async fn heartbeat(
 impl KickstartServer {
     /// The node's kickstart. Only the first client since the machine was booted gets it.
     async fn kickstart(&self, node: &str) -> Result<String, Refusal> {
-        let Found { node, secrets, .. } = self.installing(node).await?;
+        let Found { mut node, secrets, .. } = self.installing(node).await?;
+        let hints = self.cluster.replica.look(|state| installer_hints(state, &node));
+        node.deployment.iter_mut().for_each(|it| it.spec.root_device.clone_from(&hints));
         let token = self.token(&node)?;
         let template = node.deployment.as_deref().and_then(|it| it.ks_template.clone());
         let urls = report_urls(&self.cluster.replica, &node, &secrets, Some(&self.base_url));

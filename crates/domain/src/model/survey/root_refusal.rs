@@ -1,0 +1,90 @@
+//! The messages for a deployment that finds no root disk.
+
+use super::{Survey, SurveyedDisk, list};
+use crate::model::disks::Hints;
+use crate::model::node::Disk;
+use crate::model::{Problem, Reason};
+
+const NAME_IT: &str = "name the disk with a root_device hint such as serial";
+
+pub(super) fn changed(disk: &Disk, detail: &str) -> Problem {
+    let message =
+        format!("the root disk {disk} is not available, and nothing was written: {detail}");
+    Problem::new(Reason::RootDiskChanged, message)
+}
+
+/// What the disks hold, and the remedy.
+pub(super) fn contents(survey: &Survey, indexes: &[usize]) -> String {
+    let describe = |index: &usize| match &survey.disks[*index] {
+        SurveyedDisk { disk, contents: Some(contents), .. } => format!("{disk} holds {contents}"),
+        SurveyedDisk { disk, .. } => format!("{disk} was not examined"),
+    };
+    indexes.iter().map(describe).chain([NAME_IT.to_owned()]).collect::<Vec<_>>().join("; ")
+}
+
+pub(super) fn other_data(survey: &Survey, indexes: &[usize]) -> Problem {
+    let message = format!(
+        "no rule chooses a disk that may hold other data than the machine's system, and nothing \
+         was written: {} in the request",
+        contents(survey, indexes)
+    );
+    Problem::new(Reason::AmbiguousRootDevice, message)
+}
+
+pub(super) fn tie(survey: &Survey, indexes: &[usize]) -> Problem {
+    let disks = listed(survey, indexes);
+    let message = format!("several disks match, and none is known to be blank: {disks}; {NAME_IT}");
+    Problem::new(Reason::AmbiguousRootDevice, message)
+}
+
+pub(super) fn unknown_volume(name: &str, survey: &Survey) -> Problem {
+    let message = format!(
+        "the root volume `{name}` is not recognized among {}, and nothing was written; check it, \
+         create it again, or {NAME_IT}",
+        list(&survey.disks)
+    );
+    Problem::new(Reason::NoRootDevice, message)
+}
+
+fn listed(survey: &Survey, indexes: &[usize]) -> String {
+    list(indexes.iter().map(|index| &survey.disks[*index]))
+}
+
+pub(super) fn too_small(survey: &Survey, indexes: &[usize]) -> Problem {
+    let message = format!(
+        "no disk matches root device hints (none given): among several disks, the default is the \
+         smallest of at least 4 GiB, and these are all smaller: {}; name one with a root_device \
+         hint such as serial",
+        listed(survey, indexes)
+    );
+    Problem::new(Reason::NoRootDevice, message)
+}
+
+pub(super) fn none_matches(
+    survey: &Survey,
+    hints: &Hints,
+    allowed: &[usize],
+    left_out: &[usize],
+) -> Problem {
+    let given: Vec<_> = hints.iter().map(|(name, value)| format!("{name}: {value}")).collect();
+    let given = if given.is_empty() { "(none given)".to_owned() } else { given.join(", ") };
+    let mut parts = vec![
+        format!("no disk matches root device hints {given}"),
+        format!("found: {}", listed(survey, allowed)),
+    ];
+    if !left_out.is_empty() {
+        let names: Vec<_> =
+            left_out.iter().map(|it| survey.disks[*it].disk.name.as_str()).collect();
+        parts.push(format!(
+            "left out: {} (by properties.skip_block_devices, or remote and not named by wwn or serial)",
+            names.join(", ")
+        ));
+    }
+    for surveyed in survey.physical() {
+        let array = survey.arrays_on(&surveyed.disk).next();
+        let obstacle = array.map(|it| format!("it is a member of {}", it.disk.name));
+        let obstacle = obstacle.or_else(|| surveyed.access.obstacle().map(str::to_owned));
+        parts.extend(obstacle.map(|obstacle| format!("not {}: {obstacle}", surveyed.disk)));
+    }
+    Problem::new(Reason::NoRootDevice, parts.join("; "))
+}

@@ -1,0 +1,163 @@
+//! The root disk for writers that report no disks before they write: ironic-python-agent and
+//! Anaconda. They get the id of the disk that the record suggests, and so verify it on the machine.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use super::disks::{last_survey, root_request, rules, work};
+use crate::machine::State;
+use crate::model::disks::{Hints, selected};
+use crate::model::node::{Disk, DiskHints, Node};
+use crate::model::survey::identity::{id_hint, missing, stable_hints};
+use crate::model::survey::{
+    Fate, Home, KERNEL_HINTS, Place, RootRequest, RootVolume, Source, Survey, Work, Writer, plan,
+};
+use crate::model::{Problem, Reason};
+
+/// The root device hints for ironic-python-agent, which reports no disks before it writes.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct PythonAgentRoot {
+    pub hints: Hints,
+    /// The disk whose id they include. The agent writes that one, or none.
+    pub disk: Option<Disk>,
+    /// Whether the deployment may go to another disk if the machine lacks that one.
+    pub is_optional: bool,
+}
+
+/// Adds to the deployment's hints the id of the disk that the last survey suggests. The agent then
+/// verifies the suggestion on the machine.
+///
+/// # Errors
+/// If a rebuild would leave the choice among several disks to the agent's default rule.
+pub fn python_agent_root(state: &State, node: &Node) -> Result<PythonAgentRoot, Problem> {
+    let own_hints = |node: &Node| node.deployment.as_ref().map(|it| it.spec.root_device.clone());
+    let mut root = PythonAgentRoot {
+        hints: own_hints(&state.with_root_disk(node)).unwrap_or_default(),
+        ..PythonAgentRoot::default()
+    };
+    let Some(mut request) = work(state, node).root else { return Ok(root) };
+    let mut survey =
+        Survey { source: Source::PythonAgent, ..last_survey(state, node).into_owned() };
+    survey.disks.iter_mut().for_each(|it| it.contents = None);
+    let listing = survey.plain_disks();
+    if let Some(disk) = state.previewed_disks(node.id).and_then(|it| it.written()) {
+        root.hints = id_hint(disk, &listing).into_iter().collect();
+        root.disk = Some(disk.clone());
+        return Ok(root);
+    }
+    if let Some(RootVolume { volume, device, .. }) = default_volume(&request) {
+        // That agent can be told nothing else of a volume whose id is unknown.
+        let id = device.as_ref().and_then(Disk::id_hint);
+        root.hints = id.or_else(|| size_hint(&volume.disk)).into_iter().collect();
+        return Ok(root);
+    }
+    let kept = request.kept().filter(|it| it.is_meant_by(&request.hints)).and_then(Home::disk);
+    let is_listed = |it: &&Disk| missing(std::slice::from_ref(it), &listing).is_empty();
+    if let Some(home) = kept.filter(|it| request.is_own || is_listed(it)) {
+        let fallback = replacement_hints(home, &request.hints, &survey);
+        return Ok(match fallback {
+            Some(hints) if survey.is_outdated => PythonAgentRoot { hints, ..root },
+            fallback => PythonAgentRoot {
+                hints: stable_hints(home, &listing),
+                disk: Some(home.clone()),
+                is_optional: fallback.is_some(),
+            },
+        });
+    }
+    if state.survey(node.id).is_none() && node.disks().is_empty() {
+        return Ok(root);
+    }
+    let has_lost_home = kept.is_some();
+    let hints = DiskHints::parse("root_device", &request.hints)?;
+    // Where the system's disk is unknown, only a rebuild of an adopted system needs a hint.
+    request.home.take_if(|it| match it.place {
+        Place::Disk(_) => false,
+        Place::Unknown(writer) => writer != Writer::Adoption || !state.replaces_system(node),
+    });
+    let is_rebuild = request.home.is_some();
+    let planned = plan(&survey, &rules(state, node)?, &Work::new(Some(request), Fate::Kept));
+    if let Some(refusal) = planned.refusal.filter(|_| has_lost_home && planned.root.is_none()) {
+        return Err(refusal);
+    }
+    let suggested = planned.root.filter(|_| !survey.is_outdated).map(|it| &survey.disks[it].disk);
+    match suggested.and_then(|disk| Some((disk, id_hint(disk, &survey.plain_disks())?))) {
+        Some((disk, _)) if hints.identify_one_disk() && !root.hints.contains_key("by_path") => {
+            root.disk = Some(disk.clone());
+        }
+        Some((disk, id)) => {
+            root.hints.extend([id]);
+            root.disk = Some(disk.clone());
+            root.is_optional = !is_rebuild;
+        }
+        None if is_rebuild
+            && suggested.is_none()
+            && !hints.name_one_disk()
+            && survey.disks.len() > 1 =>
+        {
+            let message = "ironic-python-agent cannot tell which disk holds the system that this \
+                           rebuild replaces; name it with a root_device hint such as serial";
+            return Err(Problem::new(Reason::AmbiguousRootDevice, message));
+        }
+        None => {
+            // Without an id, its size at least keeps the rebuild off a data disk.
+            let is_open = is_rebuild && !hints.name_one_disk() && survey.disks.len() > 1;
+            root.hints.extend(suggested.filter(|_| is_open).and_then(size_hint));
+        }
+    }
+    Ok(root)
+}
+
+/// The node as ironic-python-agent gets it, with the hints of [`python_agent_root`]. The disks that
+/// are protected by their position are also protected by their id, because it does not stop for an
+/// entry that matches no disk.
+#[must_use]
+pub fn for_python_agent(state: &State, node: &Node) -> Node {
+    let mut bound = node.clone();
+    if let (Ok(root), Some(deployment)) = (python_agent_root(state, node), &mut bound.deployment) {
+        deployment.spec.root_device = root.hints;
+    }
+    let ids = state.protected_ids(node).into_iter().map(|(name, value)| json!({ name: value }));
+    let properties = &mut Arc::make_mut(&mut bound.spec).properties;
+    if let Some(Value::Array(entries)) = properties.get_mut("skip_block_devices") {
+        entries.extend(ids);
+    }
+    bound
+}
+
+/// The hints for a kickstart. A kernel name gives way to the position or the WWN of the system's
+/// disk, and no hints to those of the root volume.
+#[must_use]
+pub fn installer_hints(state: &State, node: &Node) -> Hints {
+    let request = root_request(state, node);
+    let disk = match default_volume(&request) {
+        Some(volume) => Some(volume.device.as_ref().unwrap_or(&volume.volume.disk)),
+        None => request.kept().and_then(Home::disk).filter(|_| request.hints.contains_key("name")),
+    };
+    let ids = disk.into_iter().flat_map(|it| [("by_path", &it.by_path), ("wwn", &it.wwn)]);
+    let mut ids = ids.filter(|it| !it.1.is_empty()).map(|it| (it.0.to_owned(), it.1.clone()));
+    ids.next().map_or_else(|| request.hints.clone(), |id| [id].into())
+}
+
+/// The root volume, if the request has no hints and no system's disk comes first.
+fn default_volume(request: &RootRequest) -> Option<&RootVolume> {
+    let has_home = request.kept().and_then(Home::disk).is_some();
+    request.volume.as_ref().filter(|it| request.hints.is_empty() && (it.is_unused || !has_home))
+}
+
+fn size_hint(disk: &Disk) -> Option<(String, String)> {
+    Some(disk.size_bytes >> 30).filter(|it| *it > 0).map(|it| ("size".to_owned(), it.to_string()))
+}
+
+/// Hints for a replacement of the system's disk that can select none of the other known disks.
+fn replacement_hints(home: &Disk, hints: &Hints, survey: &Survey) -> Option<Hints> {
+    let others = missing(&survey.plain_disks(), std::slice::from_ref(home));
+    let mut sized = hints.clone();
+    sized.extend(size_hint(home));
+    [hints.clone(), sized].into_iter().find(|hints| {
+        let mut lasting = hints.clone();
+        lasting.retain(|name, _| !KERNEL_HINTS.contains(&name.as_str()));
+        selected(&lasting, &others).is_empty()
+    })
+}
