@@ -38,6 +38,7 @@ pub(super) async fn record(
         rules.as_ref().filter(|_| work.is_destructive()).map(|it| plan(&survey, it, &work));
     let fates = planned.as_ref().map(|it| it.fates.clone()).unwrap_or_default();
     view::record(context, job, known, fates).await?;
+    warn_of_lost_system(context, job, known).await?;
 
     let previewed = read(context, job, |state, node| state.previewed_disks(node.id).cloned())?;
     if let Some((previewed, planned)) = previewed.zip(planned) {
@@ -94,6 +95,24 @@ pub(super) async fn before_power_off(
         Ok(rules) if erases(&node) => warn_of_uncleaned(context, job, &survey, &rules).await,
         Ok(_) | Err(_) => Ok(()),
     }
+}
+
+/// While this warning stands, `abort` does not return to the system.
+async fn warn_of_lost_system(
+    context: &Context,
+    job: &Job,
+    known: &KnownDisks,
+) -> Result<(), Failure> {
+    let message = read(context, job, |state, node| {
+        state.system(node).filter(|it| it.deployment.spec.uses_disks())?;
+        let home = state.home(node).filter(|it| it.is_gone(&known.survey, &known.missing))?;
+        let disk = home.disk().map(|it| format!(" {it}")).unwrap_or_default();
+        Some(format!(
+            "the agent did not find the system's disk{disk}; reconnect or replace it, and rebuild \
+             the node"
+        ))
+    })?;
+    warn(context, job, Topic::SystemDisk, message).await
 }
 
 async fn warn_of_uncleaned(

@@ -13,7 +13,7 @@ use crate::model::node::{
     check_service_steps,
 };
 use crate::model::order::Terms;
-use crate::model::{FeatureLevel, Invalid, Rejection};
+use crate::model::{FeatureLevel, Invalid, Rejection, Topic};
 
 pub(super) fn decide(
     state: &State,
@@ -23,7 +23,7 @@ pub(super) fn decide(
     terms: &Terms,
 ) -> Decision {
     let name = verb_of(verb);
-    if name == Verb::Abort && state.can_revert(node) {
+    if name == Verb::Abort && state.has_failed_before_writing(node) {
         return revert(state, command, node);
     }
     if let ProvisionVerb::Adopt(spec) = verb
@@ -529,6 +529,10 @@ fn inherited(
 /// Returns to the previous deployment. One that was stopped is booted, as after a service.
 fn revert(state: &State, command: &Command, node: &Node) -> Decision {
     use ProvisionState::{Active, Servicing};
+    if let Some(finding) = state.warnings(node.id).get(&Topic::SystemDisk) {
+        let reason = format!("has no system to return to: {finding}");
+        return Err(Invalid::new("node", &node.label(), reason).into());
+    }
     let moved = |from, trigger, to: ProvisionState| Event::ProvisionStateChanged {
         from,
         to,

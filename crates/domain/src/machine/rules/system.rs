@@ -5,6 +5,7 @@ use std::borrow::Cow;
 
 use crate::machine::record::{Storage, StorageRecord, is_legacy};
 use crate::machine::{BootSettings, State, legacy};
+use crate::model::Topic;
 use crate::model::ids::NodeId;
 use crate::model::node::{Deployment, Node, Plan, ProvisionState};
 
@@ -42,6 +43,13 @@ impl State {
     /// Whether `abort` returns the node to `active`, with the deployment that it had there.
     #[must_use]
     pub fn can_revert(&self, node: &Node) -> bool {
+        self.has_failed_before_writing(node)
+            && !self.warnings(node.id).contains_key(&Topic::SystemDisk)
+    }
+
+    /// Whether a rebuild or an undeployment has failed, and has left the previous system as it was.
+    #[must_use]
+    pub fn has_failed_before_writing(&self, node: &Node) -> bool {
         [ProvisionState::DeployFailed, ProvisionState::Error].contains(&node.provision.state)
             && self.storage(node.id).previous_deployment().is_some()
     }

@@ -113,7 +113,10 @@ impl State {
     /// The project whose system the node runs or is to run. A deployment stays that of its lessee.
     pub(crate) fn user_of<'a>(&'a self, node: &'a Node) -> &'a str {
         let parts = self.parts(node.id);
-        let intact = self.storage(node.id).previous_deployment().filter(|_| self.can_revert(node));
+        let intact = self
+            .storage(node.id)
+            .previous_deployment()
+            .filter(|_| self.has_failed_before_writing(node));
         let deployment = intact.or(node.deployment.as_deref());
         let earlier = deployment.and_then(|it| parts.tenancy.deployments.get(&it.id));
         earlier.filter(|it| !it.is_empty()).map_or_else(|| node.spec.tenant(), String::as_str)

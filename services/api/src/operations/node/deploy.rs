@@ -194,7 +194,7 @@ impl Api {
 fn retries_rebuild(state: &State, node: &Node, intent: Intent) -> bool {
     intent == Intent::Deploy
         && node.provision.state == ProvisionState::DeployFailed
-        && state.can_revert(node)
+        && state.has_failed_before_writing(node)
 }
 
 /// Gives a retry without a config drive that of the failed rebuild, and not the previous system's.
