@@ -52,7 +52,14 @@ pub fn clean_steps_from_proto(request: &v1::CleanNodeRequest) -> Result<Vec<Step
 
 /// Converts a runbook's steps to clean steps.
 #[must_use]
-pub fn clean_steps_of_runbook(steps: Vec<RequestedStep>) -> Vec<Step> {
+pub fn clean_steps_of_runbook(mut steps: Vec<RequestedStep>) -> Vec<Step> {
+    steps.sort_by_key(|step| std::cmp::Reverse(step.priority));
+    // `erase_devices` keeps its own priority, and must still precede a later deletion of volumes.
+    let is_erasure = |it: &RequestedStep| Step::clean_step(&it.step) == Ok(Step::EraseDevices);
+    let later = steps.iter_mut().skip_while(|it| !is_erasure(it));
+    for step in later.skip_while(|it| !it.deletes_volumes()) {
+        step.priority = step.priority.min(Step::EraseDevices.priority());
+    }
     let own = |step: RequestedStep| {
         Step::clean_step(&step.step).unwrap_or_else(|_| Step::asked_for(step))
     };

@@ -1,9 +1,12 @@
 //! The consequences of an order that its caller may not expect.
 
+use uuid::Uuid;
+
 use crate::machine::rules::cleaning::{interface_of, is_cleaned};
 use crate::machine::{CommandBody, ProvisionVerb, State};
+use crate::model::ids::PlanId;
 use crate::model::node::{
-    DeployInterface, DeploymentSpec, Node, StaticNetwork, drive_network_problem,
+    DeployInterface, DeploymentSpec, Node, StaticNetwork, Step, drive_network_problem,
 };
 
 /// The warnings for an order that is given to the node now. They are not stored.
@@ -39,7 +42,20 @@ pub fn of_order(state: &State, node: &Node, body: &CommandBody) -> Vec<String> {
                 .to_owned(),
         );
     }
+    if let Some(ProvisionVerb::Clean(steps)) = verb {
+        warnings.extend(of_step_order(state, node, steps));
+    }
     warnings
+}
+
+/// The warning for built-in clean steps that run in another order than they are listed in.
+fn of_step_order(state: &State, node: &Node, steps: &[Step]) -> Option<String> {
+    let built_in = steps.iter().filter(|it| it.asked().is_none());
+    let listed: Vec<_> = built_in.map(|it| it.on(node)).collect();
+    let plan = state.manual_cleaning_plan(PlanId::new(Uuid::nil()), &listed);
+    let planned = plan.steps.iter().map(|it| &it.step).filter(|it| listed.contains(it));
+    let names: Vec<_> = planned.clone().map(Step::name).collect();
+    planned.ne(&listed).then(|| format!("the clean steps run in this order: {}", names.join(", ")))
 }
 
 /// The warning for a deployment whose system will probably have no network on these nodes.

@@ -52,7 +52,7 @@ pub(super) fn decide(
         ProvisionVerb::Adopt(spec) => adopt(state, command, node, spec)?,
         ProvisionVerb::Clean(steps) => {
             refuse_in_maintenance(node, name)?;
-            clean(command, node, to, steps)?
+            clean(state, command, node, to, steps)?
         }
         ProvisionVerb::Provide => provide(state, command, node, to)?,
         ProvisionVerb::Deploy(spec) => deploy(state, command.id, node, name, command.id, spec)?,
@@ -335,6 +335,7 @@ fn is_left_running(state: &State, node: &Node) -> bool {
 
 /// Manual cleaning with the operator's steps. The node returns to `manageable`.
 fn clean(
+    state: &State,
     command: &Command,
     node: &Node,
     to: ProvisionState,
@@ -359,7 +360,7 @@ fn clean(
         );
         return Err(Invalid::new("clean_steps", Step::CreateRaid.name(), reason).into());
     }
-    let plan = Plan::clean_manually(command.id, steps);
+    let plan = state.manual_cleaning_plan(command.id, steps);
     let plugin_steps: Vec<_> = steps.iter().filter_map(|it| it.asked().cloned()).collect();
     check_clean_steps("plugin_steps", &plugin_steps)?;
     let change = Event::ProvisionStateChanged {

@@ -64,6 +64,14 @@ impl State {
         plan
     }
 
+    pub(crate) fn manual_cleaning_plan(&self, id: PlanId, steps: &[Step]) -> Plan {
+        let mut plan = Plan::clean_manually(id, steps);
+        if self.feature_level >= FeatureLevel::ERASES_BEFORE_DELETION {
+            plan.erase_before_deletion(steps);
+        }
+        plan
+    }
+
     /// Fails an automated cleaning that would leave out its runbook.
     pub(crate) fn check_runbook(&self, node: &Node, plan: &Plan) -> Result<(), Problem> {
         if plan.kind != PlanKind::Clean {

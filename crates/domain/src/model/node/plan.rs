@@ -240,6 +240,20 @@ impl Plan {
         Self::new(id, PlanKind::ManualClean, all)
     }
 
+    /// Moves the erasures that are `listed` before a deletion of volumes ahead of it. No agent can
+    /// reach the data of a deleted volume.
+    pub(crate) fn erase_before_deletion(&mut self, listed: &[Step]) {
+        let deletion = self.steps.iter().position(|it| it.step == Step::DeleteVolumes);
+        let Some(deletion) = deletion else { return };
+        let earlier = listed.iter().take_while(|it| **it != Step::DeleteVolumes);
+        for (moved, erasure) in earlier.filter(|it| it.erases()).enumerate() {
+            let rest = &mut self.steps[deletion + moved..];
+            if let Some(index) = rest.iter().position(|it| it.step == *erasure) {
+                rest[..=index].rotate_right(1);
+            }
+        }
+    }
+
     /// Runs these steps on a deployed machine, in priority order. If any step needs the agent, the
     /// plan boots the agent first and the deployed system again afterwards. Otherwise the steps run
     /// while the deployed system is up, and the plan boots it first unless `runs_instance`.

@@ -270,14 +270,20 @@ impl ProvisionCall<'_> {
             ..v1::CleanNodeRequest::default()
         };
         let mut priorities = AGENT_PRIORITIES.rev();
+        let mut follows_erasure = false;
         for step in steps_of("clean_steps", steps)? {
+            let deletes_volumes = step["args"]["delete_existing"] == true;
             let mut step = requested("clean_steps", step)?;
             let is_own = Step::clean_step(&format!("{}.{}", step.interface, step.step)).is_ok();
             if is_own && step.args.as_ref().is_none_or(|args| args.fields.is_empty()) {
                 clean.clean_steps.push(step.step);
                 continue;
             }
-            step.priority = step.priority.or_else(|| priorities.next());
+            // No agent can erase a volume that is deleted. Equal priorities keep their order.
+            follows_erasure |= deletes_volumes
+                && clean.clean_steps.iter().any(|it| it == Step::EraseDevices.name());
+            let last = follows_erasure.then(|| Step::EraseDevices.priority());
+            step.priority = step.priority.or(last).or_else(|| priorities.next());
             clean.plugin_steps.push(step);
         }
         Ok(clean)
