@@ -7,13 +7,15 @@
 //! complete.
 //!
 //! [`search`] omits the processes and the network. It sends every kind of command to the core
-//! alone, and so reaches far more states in the same time.
+//! alone, and so reaches far more states in the same time. [`disks`] visits every state of a few
+//! small machines, with the rules for disks alone.
 
 mod agent;
 mod clock;
 pub mod compare;
 mod conductor;
 mod disk;
+pub mod disks;
 mod executor;
 mod faults;
 mod image_cache;

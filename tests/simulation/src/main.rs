@@ -13,6 +13,7 @@ use std::time::Instant;
 
 use bessemer_domain::FeatureLevel;
 use bessemer_simulation::compare::{self, Release};
+use bessemer_simulation::disks::{self, WORLDS};
 use bessemer_simulation::run;
 use bessemer_simulation::search::{Coverage, Sequence};
 use clap::{Parser, Subcommand};
@@ -43,6 +44,15 @@ enum Mode {
         /// The work of several projects, with the invariants of isolation.
         #[arg(long)]
         tenants: bool,
+    },
+    /// Visit every state of a few small machines, with the rules for disks. It uses no seeds.
+    Disks {
+        /// The most changes to the hardware in one sequence.
+        #[arg(long, default_value_t = 2)]
+        changes: u8,
+        /// Search only these worlds.
+        #[arg(value_parser = WORLDS.map(|it| it.name))]
+        worlds: Vec<String>,
     },
     /// Give the sequences of the search to this core and to a release's, and compare the bytes.
     Compare {
@@ -86,6 +96,7 @@ fn main() -> ExitCode {
             println!("{}", total.into_inner().expect("nothing panics while it holds the lock"));
             passed
         }
+        Some(Mode::Disks { changes, worlds }) => return search_disks(*changes, worlds),
         Some(Mode::Compare { program, record }) => for_each_seed(first, count, |seed| {
             let compared = compare_seed(program, record.as_deref(), seed);
             let inputs = compared.map_err(|error| format!("seed {seed}: {error}"))?;
@@ -102,6 +113,25 @@ fn main() -> ExitCode {
         commands => format!("{commands} commands, {:.0} commands/s", commands as f64 / seconds),
     };
     println!("{count} seeds from {first} on: no invariant broken; {seconds:.1} s, {rate}");
+    ExitCode::SUCCESS
+}
+
+fn search_disks(changes: u8, names: &[String]) -> ExitCode {
+    let worlds =
+        WORLDS.iter().filter(|it| names.is_empty() || names.iter().any(|name| name == it.name));
+    let worlds: Vec<_> = worlds.collect();
+    let total = AtomicU64::new(0);
+    let passed = for_each_seed(0, worlds.len() as u64, |index| {
+        let world = worlds[index as usize];
+        disks::search(world, changes, None).map(|states| {
+            println!("{states:9} states: {}", world.name);
+            total.fetch_add(states as u64, Ordering::Relaxed);
+        })
+    });
+    if !passed {
+        return ExitCode::FAILURE;
+    }
+    println!("{:9} states with up to {changes} changes: no violation", total.into_inner());
     ExitCode::SUCCESS
 }
 

@@ -70,6 +70,9 @@ pub fn rules(state: &State, node: &Node) -> Result<DiskRules, Invalid> {
         required_volumes: Vec::new(),
         included: node.spec.included_disks()?,
         erase_shared_file_systems: node.spec.erases_shared_file_systems()?,
+        ignores_controllers: state
+            .erase_policy(node)
+            .is_ok_and(|it| !it.ignored_controllers.is_empty()),
     })
 }
 

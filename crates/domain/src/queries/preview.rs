@@ -11,8 +11,8 @@ use crate::machine::rules::previewed_work::digest as hash;
 use crate::machine::{Command, Event, State, Subject};
 use crate::model::ids::{NodeId, PlanId, RolloutId};
 use crate::model::node::{
-    Deployment, Disk, DiskPolicy, ImageChecksum, Node, Plan, PlanKind, PowerState, PowerTarget,
-    ResolvedImage, Step,
+    Deployment, Disk, ImageChecksum, Node, Plan, PlanKind, PowerState, PowerTarget, ResolvedImage,
+    Step,
 };
 use crate::model::order::{Expectation, ExpectedOccupant, Part, Terms};
 use crate::model::rollout::RolloutSpec;
@@ -325,10 +325,10 @@ impl Preview {
 
     /// The refusals that follow from what earlier boots have found, and not from the plan.
     fn note_earlier_failures(&mut self, state: &State, survey: &Survey, work: &Work) {
-        let policy = DiskPolicy::of(&self.node.spec).unwrap_or_default();
+        let rules = disks::rules(state, &self.node).unwrap_or_default();
         let known = disks::known(state, &self.node);
         if work.others == Fate::Erased && survey.source == Source::Agent {
-            let shortfall = Shortfall::of(&known.survey, &known.missing, &policy);
+            let shortfall = Shortfall::of(&known.survey, &known.missing, &rules);
             let missing = known.missing.iter().filter(|_| shortfall.count > 0);
             let missing = missing.chain(shortfall.unseen.iter().map(|it| &it.disk));
             let mut names: Vec<_> = missing.map(ToString::to_string).collect();

@@ -179,19 +179,16 @@ fn still_applies(earlier: &Survey, now: &Survey) -> bool {
         && earlier.view().unseen().next().is_none()
 }
 
-/// A controller that may lack a driver has media that only the BMC can see.
 pub(super) fn shortfall(
     context: &Context,
     node: &Node,
     known: &KnownDisks,
     policy: &DiskPolicy,
 ) -> Shortfall {
-    let erase_policy = context.cluster.replica.look(|state| state.erase_policy(node));
-    let mut shortfall = Shortfall::of(&known.survey, &known.missing, policy);
-    if erase_policy.is_ok_and(|it| !it.ignored_controllers.is_empty()) {
-        shortfall.unseen.clear();
-    }
-    shortfall
+    let rules = context.cluster.replica.look(|state| disks::rules(state, node));
+    let mut rules = rules.unwrap_or_default();
+    rules.policy.expected_disks = policy.expected_disks;
+    Shortfall::of(&known.survey, &known.missing, &rules)
 }
 
 /// [`take`] and [`record`].

@@ -8,6 +8,7 @@ use bessemer_domain::model::node::{
     PowerState, RaidArray, RaidLevel, ResolvedImage, Step, StepResult, Volumes, WriteReport,
 };
 use bessemer_domain::model::observation::{Observation, updated_note};
+use bessemer_domain::model::survey::{ListedMedium, RootVolume};
 use bessemer_domain::{CommandBody, FeatureLevel, Reason};
 
 use super::conductor::{Job, StepFailure};
@@ -90,8 +91,8 @@ impl Run {
                 disks: Vec::new(),
             }]),
             StepKind::DeleteRaid => StepResult::Raid(Vec::new()),
-            StepKind::CreateVolumes | StepKind::DeleteVolumes => self.volumes(node),
-            StepKind::Firmware(step) if step.step.starts_with("raid.") => self.volumes(node),
+            StepKind::CreateVolumes | StepKind::DeleteVolumes => self.volumes(job),
+            StepKind::Firmware(step) if step.step.starts_with("raid.") => self.volumes(job),
             StepKind::Firmware(_) => self.update_firmware(job, machine),
             StepKind::Plugin(_) => StepResult::Plugin(JsonMap::new()),
             StepKind::PrepareInstanceBoot => {
@@ -298,8 +299,14 @@ impl Run {
     }
 
     /// The model's disks are not behind a controller, so only the report varies.
-    fn volumes(&mut self, node: &Node) -> StepResult {
-        self.oracle.volumes_changed(node.id);
+    fn volumes(&mut self, job: &Job) -> StepResult {
+        self.oracle.volumes_changed(job.node.id);
+        if self.state.feature_level() >= FeatureLevel::COUNTS_DISKS {
+            let volume = RootVolume::new(ListedMedium::default());
+            for volume in [Some(Box::new(volume)), None] {
+                self.observe(job.node.id, job.epoch, Observation::RootVolume(volume));
+            }
+        }
         let root_device = self.chance(20).then(JsonMap::new);
         let has_changed = self.chance(70);
         StepResult::Volumes(Volumes { volumes: Vec::new(), has_changed, root_device })

@@ -70,16 +70,17 @@ pub fn account(
     let view = survey.view();
     let unseen: Vec<_> = view.unseen().filter(|it| !policy.skips(&it.disk)).cloned().collect();
     let hidden = listed_among(&view.hidden().cloned().collect::<Vec<_>>(), &left);
-    let (outcome, note) = match shortfall.count {
-        0 => (Outcome::Skipped, "it has left the machine unerased"),
-        _ => (Outcome::Failed, "it is missing; check the disk and its cable"),
-    };
-    let unlisted = left.iter().filter(|it| !hidden.contains(it));
-    account.absent.extend(unlisted.map(|it| Medium::of(it).with(outcome, note)));
+    let note = "it is missing; check the disk and its cable";
+    for disk in left.iter().filter(|it| !hidden.contains(it)) {
+        account.absent.push(match shortfall.count == 0 || policy.skips(disk) {
+            true => Medium::of(disk).with(Outcome::Skipped, "it has left the machine unerased"),
+            false => Medium::of(disk).with(Outcome::Failed, note),
+        });
+    }
     add_listed(&mut account, survey, shortfall, policy, erasure);
-    if shortfall.count > 0 && account.absent.is_empty() {
+    if shortfall.count > 0 && account.absent.iter().all(|it| it.outcome != Outcome::Failed) {
         let expected = Medium { device: "an expected disk".to_owned(), ..Medium::default() };
-        account.absent.push(expected.with(outcome, note));
+        account.absent.push(expected.with(Outcome::Failed, note));
     }
 
     let mut findings: Vec<_> = left.iter().map(|it| format!("{it}, which is gone")).collect();

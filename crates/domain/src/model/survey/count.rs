@@ -6,8 +6,8 @@
 
 use super::identity::missing;
 use super::view::listed_among;
-use super::{Bus, ListedMedium, MediumKind, Source, Survey};
-use crate::model::node::{Disk, DiskPolicy};
+use super::{Bus, DiskRules, ListedMedium, MediumKind, Source, Survey};
+use crate::model::node::Disk;
 use crate::model::{Problem, Reason};
 
 /// A machine that is never cleaned forgets the oldest ones.
@@ -147,7 +147,8 @@ pub struct Shortfall {
 impl Shortfall {
     /// Protected disks do not count: nothing would have been done to them.
     #[must_use]
-    pub fn of(survey: &Survey, missing: &[Disk], policy: &DiskPolicy) -> Self {
+    pub fn of(survey: &Survey, missing: &[Disk], rules: &DiskRules) -> Self {
+        let policy = &rules.policy;
         if !survey.is_countable() {
             return Self::default();
         }
@@ -161,7 +162,7 @@ impl Shortfall {
             view.unlisted.is_empty() || !listed_among(std::slice::from_ref(it), missing).is_empty()
         };
         let unseen = view.unseen().filter(|it| is_certain(it) && !policy.skips(&it.disk));
-        Self { count, unseen: unseen.cloned().collect() }
+        Self { count, unseen: unseen.filter(|_| !rules.ignores_controllers).cloned().collect() }
     }
 
     /// The number of disks to wait for.

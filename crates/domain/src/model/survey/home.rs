@@ -80,6 +80,7 @@ impl Home {
     #[must_use]
     pub fn is_gone(&self, survey: &Survey, missing: &[Disk]) -> bool {
         let found = self.find(survey, missing, &Shortfall::default());
+        let found = found.filter(|it| !survey.disks[*it].is_blank());
         let has_no_loader = || !survey.disks.iter().any(SurveyedDisk::is_bootable);
         let is_gone = match self.disk() {
             Some(disk) if id_hint(disk, &[]).is_some() => found.is_none(),
@@ -114,6 +115,7 @@ impl Home {
         });
         let named = matching(&self.hints);
         let found = match bootable[..] {
+            [] if shortfall.total() > 0 => return None,
             [] => only(preferred(survey, named)).filter(|it| !disks[*it].has_file_systems())?,
             [one] => one,
             _ => only(bootable.iter().copied().filter(|it| named.contains(it)))?,
@@ -151,14 +153,20 @@ fn may_be_elsewhere(
 fn find_recorded(disk: &Disk, survey: &Survey, missing: &[Disk]) -> Option<usize> {
     let present = survey.plain_disks();
     let mut earlier = [&present[..], missing].concat();
+    let has_id = id_hint(disk, &[]).is_some();
     // An unseen volume may be a twin that no agent has reported.
-    if id_hint(disk, &[]).is_none() {
+    if !has_id {
         let view = survey.view();
         let twins = view.unseen().filter(|it| it.is_volume() && has_similar_size(&it.disk, disk));
         earlier.extend(twins.map(|_| disk.clone()));
     }
     let twins = match recognize(disk, &earlier, &present) {
-        Recognized::At(index) => return Some(index),
+        Recognized::At(index) => {
+            // At another position, it may be a twin that was added after the write.
+            let found = &survey.disks[index];
+            let is_other = !found.is_bootable() && (found.is_blank() || found.has_file_systems());
+            return (has_id || found.disk.by_path == disk.by_path || !is_other).then_some(index);
+        }
         Recognized::AnyOf(twins) => twins,
         Recognized::Missing => return None,
     };

@@ -65,6 +65,8 @@ pub struct DiskRules {
     pub included: Vec<Hints>,
     /// Whether a disk with a cluster file system may be destroyed.
     pub erase_shared_file_systems: bool,
+    /// Whether a controller may lack a driver, so that only the BMC can see its media.
+    pub ignores_controllers: bool,
 }
 
 /// The changes that an order or a task makes.
@@ -134,7 +136,7 @@ pub fn plan(survey: &Survey, given: &DiskRules, work: &Work) -> DiskPlan {
     let mut refusals = Vec::from_iter(doubt.clone());
     let flags = disk_flags(survey, rules, &mut refusals);
     let erases = work.others == Fate::Erased;
-    let root = work.root.as_ref().map(|it| root::choose(survey, &flags, &given.policy, it, erases));
+    let root = work.root.as_ref().map(|it| root::choose(survey, &flags, given, it, erases));
     let root = root.and_then(|chosen| chosen.map_err(|it| refusals.push(it)).ok());
     // Whichever disks the protection means, such a write does not touch their data.
     if work.others == Fate::Kept && root.is_some_and(|it| it.is_harmless) {

@@ -11,10 +11,12 @@
 use super::identity::{has_other_ids, has_similar_size};
 use super::plan::DiskFlags;
 use super::root_refusal as refusal;
-use super::{Home, Place, RootVolume, Selector, Shortfall, Source, Survey, Writer, list};
+use super::{
+    DiskRules, Home, Place, RootVolume, Selector, Shortfall, Source, Survey, Writer, list,
+};
 use crate::model::Problem;
 use crate::model::disks::{Hints, ROOT_BYTES_MIN, has_operator, root_candidates};
-use crate::model::node::{Disk, DiskPolicy};
+use crate::model::node::Disk;
 
 /// The hints that depend on the order in which the kernel finds the disks.
 pub(crate) const KERNEL_HINTS: [&str; 2] = ["name", "hctl"];
@@ -91,7 +93,7 @@ struct Choice<'a> {
 pub(super) fn choose(
     survey: &Survey,
     flags: &DiskFlags,
-    policy: &DiskPolicy,
+    rules: &DiskRules,
     request: &RootRequest,
     erases: bool,
 ) -> Result<Root, Problem> {
@@ -99,7 +101,7 @@ pub(super) fn choose(
     let home = request.home.as_ref().filter(|it| {
         survey.source == Source::Agent || it.place != Place::Unknown(Writer::External)
     });
-    let shortfall = home.map(|_| Shortfall::of(survey, &request.missing, policy));
+    let shortfall = home.map(|_| Shortfall::of(survey, &request.missing, rules));
     let shortfall = shortfall.unwrap_or_default();
     let found = home.and_then(|it| it.find(survey, &request.missing, &shortfall));
     let found = found.filter(|it| !survey.is_member(&survey.disks[*it].disk));
@@ -182,13 +184,10 @@ impl<'a> Choice<'a> {
             };
             refusal::changed(disk, &format!("{cause}; {rest}"))
         };
-        let may_be_loose = found.is_none() && shortfall.total() > 0;
-        if let Some(disk) = lost.filter(|_| may_be_loose || request.relocation == Relocation::Never)
-        {
-            return Err(refuse(
-                disk,
-                "a disk is missing, so no other is taken for its replacement",
-            ));
+        let may_be_loose = request.kept().is_some() && found.is_none() && shortfall.total() > 0;
+        if may_be_loose || (lost.is_some() && request.relocation == Relocation::Never) {
+            let rest = "a disk is missing, so no other is taken for its replacement";
+            return Err(lost.map_or_else(|| refusal::incomplete(survey), |it| refuse(it, rest)));
         }
         // The system may run from a card or a stick, beside disks with its data.
         let is_alike = |it: &usize| {

@@ -31,6 +31,15 @@ pub(super) fn other_data(survey: &Survey, indexes: &[usize]) -> Problem {
     Problem::new(Reason::AmbiguousRootDevice, message)
 }
 
+pub(super) fn incomplete(survey: &Survey) -> Problem {
+    let message = format!(
+        "the system may be on a disk that is missing, and nothing was written; found: {}; \
+         reconnect or replace that disk, or {NAME_IT}",
+        list(&survey.disks)
+    );
+    Problem::new(Reason::AmbiguousRootDevice, message)
+}
+
 pub(super) fn tie(survey: &Survey, indexes: &[usize]) -> Problem {
     let disks = listed(survey, indexes);
     let message = format!("several disks match, and none is known to be blank: {disks}; {NAME_IT}");

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::identity::{Recognized, has_similar_size, id_hint, missing, recognize};
+use super::identity::{Recognized, has_similar_size, id_hint, is_volume, missing, recognize};
 use super::root::only;
-use super::{ListedMedium, Survey, join};
+use super::{ListedMedium, Survey, SurveyedDisk, join};
 use crate::model::disks::Hints;
 use crate::model::node::Disk;
 
@@ -73,10 +73,25 @@ impl RootVolume {
             let own = std::slice::from_ref(&self.volume);
             let listed = if survey.listed.is_empty() { own } else { &survey.listed };
             let view = join(listed, &survey.disks);
-            let found = &view.media[self.position(listed)?].1;
-            let device = only(found.devices.iter().copied())?;
+            let (medium, found) = &view.media[self.position(listed)?];
+            // A volume that is made again under the same id has the same address.
+            let path = self.device.as_ref().map(|it| &it.by_path);
+            let path = path.filter(|it| !it.is_empty() && medium.disk.name == own[0].disk.name);
+            let is_in_place = |it: &SurveyedDisk| it.is_blank() && Some(&it.disk.by_path) == path;
+            if let Some(device) = found.devices.iter().find(|it| is_in_place(&survey.disks[**it])) {
+                return Some(*device);
+            }
+            // Beside plain disks that the BMC does not list, the form of its WWN shows a volume.
+            let is_new = |it: &SurveyedDisk| it.is_blank() && is_volume(&it.disk);
+            let devices = || found.devices.iter().copied();
+            let device = only(devices())
+                .or_else(|| only(devices().filter(|it| is_new(&survey.disks[*it]))))?;
             // Once it has had another device, its size is no reason to overwrite data.
-            let is_plausible = self.device.is_none() || survey.disks[device].is_blank();
+            let now = &survey.disks[device];
+            let is_plausible = self
+                .device
+                .as_ref()
+                .is_none_or(|earlier| now.is_blank() && is_volume(&now.disk) == is_volume(earlier));
             let is_alone = view.rivals(&found.devices).len() == 1;
             (found.is_by_id || (is_alone && is_plausible)).then_some(device)
         })

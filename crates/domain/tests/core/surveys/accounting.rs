@@ -14,9 +14,9 @@ fn added(known: &KnownDisks, done: &[Disk], minimum: Option<Level>) -> Vec<Strin
     let mut erasure = Erasure::default();
     erasure.minimum_level = minimum;
     erasure.media.extend(done.iter().map(erased));
-    let policy = DiskPolicy::default();
-    let shortfall = Shortfall::of(&known.survey, &known.missing, &policy);
-    let account = account(known, &shortfall, &policy, &erasure);
+    let rules = DiskRules::default();
+    let shortfall = Shortfall::of(&known.survey, &known.missing, &rules);
+    let account = account(known, &shortfall, &rules.policy, &erasure);
     let media = account.present.iter().chain(&account.absent);
     media.map(|it| format!("{} {}", it.device.replace("/dev/", ""), it.outcome.as_str())).collect()
 }

@@ -4,7 +4,7 @@ use super::*;
 
 fn lacking(surveys: impl IntoIterator<Item = Survey>) -> usize {
     let known = seen_in_turn(surveys);
-    Shortfall::of(&known.survey, &known.missing, &DiskPolicy::default()).total()
+    Shortfall::of(&known.survey, &known.missing, &DiskRules::default()).total()
 }
 
 fn direct(serial: &str, gib: u64) -> ListedMedium {
@@ -44,6 +44,13 @@ fn listed_drive_is_required_unless_an_unlisted_device_may_be_it() {
     assert_eq!(lacking([with_others(&[])]), 1);
     assert_eq!(lacking([with_others(&["ADAT"])]), 0);
     assert_eq!(lacking([with_others(&["DATA"]), with_others(&["NVME"])]), 1);
+}
+
+#[test]
+fn listed_drive_is_not_required_if_a_controller_is_ignored() {
+    let survey = listing(&[direct("ROOT", 8), direct("DATA", 16)], [data("sda", 8, "ROOT")]);
+    let rules = with(DiskRules::default(), |it| it.ignores_controllers = true);
+    assert_eq!(Shortfall::of(&survey, &[], &rules).total(), 0);
 }
 
 #[test]

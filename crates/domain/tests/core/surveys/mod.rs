@@ -9,7 +9,7 @@ mod protection;
 mod root_disk;
 
 use bessemer_domain::model::disks::Hints;
-use bessemer_domain::model::node::{Disk, DiskPolicy};
+use bessemer_domain::model::node::Disk;
 use bessemer_domain::model::survey::{
     ArrayId, Bus, Contents, DiskPlan, DiskRules, Fate, KnownDisks, ListedMedium, MediumKind,
     Purpose, RootRequest, Shortfall, Source, Survey, SurveyedDisk, Work, plan,
