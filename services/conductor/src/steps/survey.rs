@@ -108,8 +108,8 @@ async fn warn_of_lost_system(
         let home = state.home(node).filter(|it| it.is_gone(&known.survey, &known.missing))?;
         let disk = home.disk().map(|it| format!(" {it}")).unwrap_or_default();
         Some(format!(
-            "the agent did not find the system's disk{disk}; reconnect or replace it, and rebuild \
-             the node"
+            "the agent did not find the system's disk{disk}; replace it and rebuild the node, or \
+             reconnect it and `adopt` its system"
         ))
     })?;
     warn(context, job, Topic::SystemDisk, message).await

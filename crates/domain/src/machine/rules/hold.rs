@@ -23,7 +23,10 @@ impl State {
 
     /// Whether `adopt` may replace the node's deployment, which the machine may no longer have.
     pub(crate) fn can_adopt_again(&self, node: &Node) -> bool {
-        self.storage(node.id).is_from_backup() && !node.provision.state.is_transient()
+        // Only the operator knows that the system's disk is back.
+        let lacked_disk = self.has_failed_before_writing(node) && !self.can_revert(node);
+        lacked_disk
+            || (self.storage(node.id).is_from_backup() && !node.provision.state.is_transient())
     }
 
     /// The actions that the hold keeps from the node's machine.
