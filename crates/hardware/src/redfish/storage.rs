@@ -192,7 +192,7 @@ pub(super) fn disk(resource: &Resource) -> Disk {
         model: resource.label("/Model"),
         vendor: resource.label("/Manufacturer"),
         serial: resource.label("/SerialNumber"),
-        wwn: wwn(resource).unwrap_or_default(),
+        wwn: wwn(&resource.body).unwrap_or_default(),
         rotational: resource.label("/MediaType") == "HDD",
     }
 }
@@ -229,8 +229,8 @@ fn volume(resource: &Resource, controller: &Controller) -> Result<Option<Volume>
 
 /// The WWN as Linux shows it. Cisco gives an NAA number, without hyphens, in the format `UUID`.
 /// iLO 5 adds the hyphens, and only HPE's prefix tells that from a real UUID.
-fn wwn(resource: &Resource) -> Option<String> {
-    let identifiers = resource.body["Identifiers"].as_array()?;
+fn wwn(body: &Value) -> Option<String> {
+    let identifiers = body["Identifiers"].as_array()?;
     [("NAA", "0x"), ("NGUID", "eui."), ("EUI", "eui."), ("UUID", "0x")].into_iter().find_map(
         |(format, prefix)| {
             let identifier = identifiers.iter().find(|it| it["DurableNameFormat"] == format)?;
@@ -245,4 +245,20 @@ fn wwn(resource: &Resource) -> Option<String> {
             is_valid.then(|| format!("{prefix}{digits}"))
         },
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn wwn_with_hyphens_is_told_from_a_uuid() {
+        for (name, expected) in [
+            ("600508B1-001C-1234-5678-9ABCDEF01234", Some("0x600508b1001c123456789abcdef01234")),
+            ("6ba7b810-9dad-11d1-80b4-00c04fd430c8", None),
+        ] {
+            let body = json!({"Identifiers": [{"DurableNameFormat": "UUID", "DurableName": name}]});
+            assert_eq!(super::wwn(&body).as_deref(), expected);
+        }
+    }
 }
