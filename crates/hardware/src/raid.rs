@@ -100,6 +100,8 @@ pub enum Condition {
     SpareDrive,
     /// A volume that has failed or is offline.
     FailedVolume,
+    /// A drive that has failed, is about to, or is disabled.
+    FailedDrive,
 }
 
 /// A controller that can create volumes.

@@ -82,7 +82,9 @@ impl Observation {
     /// Whether it has a part that members below feature level 8 do not know.
     pub(crate) fn needs_level_8(&self) -> bool {
         if let Self::Surveyed { survey, .. } = self {
-            return !survey.listed.is_empty() || survey.missing_count > 0;
+            return !survey.listed.is_empty()
+                || survey.missing_count > 0
+                || !survey.removed_drives.is_empty();
         }
         matches!(self, Self::RootVolume(_))
             || matches!(self, Self::Warning(topic, _) if topic.feature_level() == FeatureLevel::COUNTS_DISKS)

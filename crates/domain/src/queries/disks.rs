@@ -6,15 +6,14 @@ pub use super::unsurveyed::{
     PythonAgentRoot, for_python_agent, installer_hints, python_agent_root,
 };
 use crate::machine::State;
-use crate::machine::rules::cleaning::is_cleaned;
 use crate::machine::rules::expectation::plans_of;
 use crate::model::disks::{Hints, selected};
 use crate::model::node::{DeployInterface, Disk, DiskHints, Node, PlanKind, Step, StepStatus};
 use crate::model::order::Part;
 use crate::model::survey::identity::{is_volume, stable_hints};
 use crate::model::survey::{
-    DiskRules, Fate, Home, KnownDisks, Place, Purpose, Relocation, RootRequest, Source, Survey,
-    Work, Writer,
+    DiskRules, Fate, Home, KnownDisks, ListedMedium, MediumKind, Place, Purpose, Relocation,
+    RootRequest, Source, Survey, Work, Writer,
 };
 use crate::model::{Invalid, Problem, Reason};
 
@@ -49,12 +48,13 @@ pub fn known_after(state: &State, node: &Node, mut survey: Survey) -> KnownDisks
         Some(plan) if plan.last_erasure().is_some() => Purpose::Erasure,
         Some(_) | None => Purpose::Other,
     };
-    let mut after = known(state, node).after(survey, purpose);
-    // No erase report would ever name them, and so end the list.
-    if purpose == Purpose::Inspection && !is_cleaned(state, node) {
-        after.missing.clear();
+    let mut known = known(state, node);
+    let last = last_survey(state, node);
+    if last.source == Source::Bmc {
+        let drive = |it| ListedMedium::new("", it, MediumKind::Drive);
+        known.survey.listed.extend(last.plain_disks().into_iter().map(drive));
     }
-    after
+    known.after(survey, purpose)
 }
 
 /// The node's rules. No volume is required, because only its BMC knows those of a controller.

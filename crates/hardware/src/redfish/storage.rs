@@ -83,8 +83,9 @@ fn condition(drive: &Resource, lacks_raid: bool) -> Option<(String, Condition)> 
     let is_direct = lacks_raid || is_passed_through(drive);
     let condition = match unusable(drive) {
         Some(SPARE | DEDICATED_SPARE) => Condition::SpareDrive,
+        Some(_) => Condition::FailedDrive,
         None if is_direct => Condition::DirectDrive,
-        _ => return None,
+        None => return None,
     };
     Some((drive.id(), condition))
 }

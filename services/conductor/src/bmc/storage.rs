@@ -68,6 +68,7 @@ pub(crate) fn media_of(listing: &StorageListing) -> Vec<ListedMedium> {
                 (Condition::FailedVolume, true) => MediumKind::FailedVolume,
                 (Condition::DirectDrive, false) => MediumKind::DirectDrive,
                 (Condition::SpareDrive, false) => MediumKind::Spare,
+                (Condition::FailedDrive, false) => MediumKind::FailedDrive,
                 _ => it.kind,
             };
         }

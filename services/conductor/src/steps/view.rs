@@ -222,7 +222,7 @@ pub(super) async fn record(
                 && super::survey::erases(&*node_of(context, job)?));
         missing.retain(|_| !is_accepted);
         survey.listed.clear();
-        survey.missing_count = 0;
+        survey.accept();
     }
     let is_recorded = read(context, job, |state, node| {
         state.survey(node.id) == Some(&survey) && state.missing_disks(node.id) == missing

@@ -72,7 +72,7 @@ impl Disks {
         }
         let state = change.state_after(node);
         if change.completes_erasure(node) {
-            self.survey.iter_mut().for_each(|it| Arc::make_mut(it).missing_count = 0);
+            self.survey.iter_mut().for_each(|it| Arc::make_mut(it).accept());
             self.missing.clear();
             self.is_erased = true;
         }

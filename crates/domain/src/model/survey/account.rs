@@ -1,6 +1,6 @@
 //! Compares an erase report with the disks that the machine is known to have.
 
-use super::identity::{has_same_own_id, missing, pair};
+use super::identity::{has_same_own_id, missing, pair, serial};
 use super::protection::kept_for_a_drive;
 use super::view::listed_among;
 use super::{
@@ -9,6 +9,8 @@ use super::{
 use crate::model::Problem;
 use crate::model::erasure::{Erasure, Medium, Outcome};
 use crate::model::node::{Disk, DiskPolicy};
+
+const HAS_LEFT: &str = "it has left the machine unerased";
 
 /// What an agent's report does not say.
 #[derive(Debug, Clone, Default)]
@@ -68,22 +70,33 @@ pub fn account(
     // A namespace or a volume may have been resized.
     left.retain(|disk| !reported.iter().any(|it| has_same_own_id(disk, &[], it, &reported)));
     let view = survey.view();
-    let unseen: Vec<_> = view.unseen().filter(|it| !policy.skips(&it.disk)).cloned().collect();
+    let unseen =
+        view.hidden().filter(|it| ![MediumKind::Drive, MediumKind::Spare].contains(&it.kind));
+    let unseen: Vec<_> = unseen.filter(|it| !policy.skips(&it.disk)).cloned().collect();
     let hidden = listed_among(&view.hidden().cloned().collect::<Vec<_>>(), &left);
     let note = "it is missing; check the disk and its cable";
     for disk in left.iter().filter(|it| !hidden.contains(it)) {
         account.absent.push(match shortfall.count == 0 || policy.skips(disk) {
-            true => Medium::of(disk).with(Outcome::Skipped, "it has left the machine unerased"),
+            true => Medium::of(disk).with(Outcome::Skipped, HAS_LEFT),
             false => Medium::of(disk).with(Outcome::Failed, note),
         });
     }
+    // An agent may have seen such a drive before it failed, or see it now.
+    let mut named = [&left[..], &reported].concat();
+    named.retain(|it| serial(it).is_some());
+    let mut drives = survey.removed_drives.clone();
+    drives.retain(|it| {
+        listed_among(&[ListedMedium::new("", it.clone(), MediumKind::Drive)], &named).is_empty()
+    });
+    account.absent.extend(drives.iter().map(|it| Medium::of(it).with(Outcome::Skipped, HAS_LEFT)));
     add_listed(&mut account, survey, shortfall, policy, erasure);
     if shortfall.count > 0 && account.absent.iter().all(|it| it.outcome != Outcome::Failed) {
         let expected = Medium { device: "an expected disk".to_owned(), ..Medium::default() };
         account.absent.push(expected.with(Outcome::Failed, note));
     }
 
-    let mut findings: Vec<_> = left.iter().map(|it| format!("{it}, which is gone")).collect();
+    let mut findings: Vec<_> =
+        left.iter().chain(&drives).map(|it| format!("{it}, which is gone")).collect();
     // The disks of ironic-python-agent are those of an earlier boot.
     let unseen = unseen.iter().filter(|it| {
         survey.source != Source::PythonAgent
@@ -133,6 +146,11 @@ fn add_listed(
             (
                 Outcome::Unknown,
                 format!("the BMC does not say whether it is a drive of volume `{id}`"),
+            )
+        } else if *kind == MediumKind::FailedDrive {
+            (
+                outcome,
+                format!("a failed drive of controller `{controller}`; replace and destroy it"),
             )
         } else {
             let note = format!(

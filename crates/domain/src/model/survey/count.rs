@@ -4,7 +4,7 @@
 //! volumes leave it equal, and a disk or volume that the agent does not see lowers it. Each survey
 //! records how far the count is below its highest value, and which disks have left unerased.
 
-use super::identity::missing;
+use super::identity::{missing, serial};
 use super::view::listed_among;
 use super::{Bus, DiskRules, ListedMedium, MediumKind, Source, Survey};
 use crate::model::node::Disk;
@@ -44,6 +44,12 @@ impl Survey {
         self.physical().filter(|it| it.disk.size_bytes > 0).map(|it| it.disk.clone()).collect()
     }
 
+    /// Forgets what the machine has lost, once an erase report has named it.
+    pub fn accept(&mut self) {
+        self.missing_count = 0;
+        self.removed_drives.clear();
+    }
+
     /// False if an older agent lists an array in place of its disks.
     fn is_countable(&self) -> bool {
         self.source == Source::Agent || self.disks.iter().all(|it| it.bus != Bus::Md)
@@ -53,8 +59,20 @@ impl Survey {
         self.disks.iter().filter(|it| it.is_fixed()).count()
     }
 
-    fn volume_count(&self) -> usize {
-        self.view().media.iter().filter(|it| it.0.is_volume() && !it.1.is_exposed).count()
+    /// A volume that comes or goes with its drives or its controller counts as a disk instead.
+    fn volume_count(&self, other: &Self) -> usize {
+        let view = self.view();
+        let volumes = view.media.iter().filter(|it| it.0.is_volume() && !it.1.is_exposed);
+        volumes.filter(|it| it.0.has_bay_in(&other.listed)).count()
+    }
+
+    /// The new bays of RAID controllers with a drive that has no volume yet.
+    fn refilled_bays(&self, earlier: &Self) -> usize {
+        let is_new = |drive: &&ListedMedium| {
+            let mut known = earlier.listed.iter().filter(|it| it.controller == drive.controller);
+            !earlier.listed.is_empty() && known.all(|it| it.disk.name != drive.disk.name)
+        };
+        self.view().hidden().filter(|it| it.kind == MediumKind::Drive).filter(is_new).count()
     }
 
     fn is_in_volume(&self, drive: &ListedMedium) -> bool {
@@ -68,17 +86,15 @@ impl KnownDisks {
     pub fn after(&self, mut now: Survey, purpose: Purpose) -> Self {
         let earlier = &self.survey;
         now.missing_count = earlier.missing_count;
+        now.removed_drives = self.removed_drives(&now);
         let mut gone = self.missing.clone();
         if now.is_countable() {
             gone = missing(&[earlier.present(), gone].concat(), &now.present());
             let members = self.new_members(&now, &gone);
             gone.retain(|it| !members.contains(it));
-            let mut had = earlier.missing_count + earlier.fixed_count();
-            let mut has = now.fixed_count() + members.len();
-            if !earlier.listed.is_empty() && !now.listed.is_empty() {
-                had += now.volume_count();
-                has += earlier.volume_count();
-            }
+            let owed = earlier.missing_count.saturating_sub(now.refilled_bays(earlier));
+            let had = owed + earlier.fixed_count() + now.volume_count(earlier);
+            let has = now.fixed_count() + members.len() + earlier.volume_count(&now);
             // An erased disk that is merely loose may come back while the next system runs.
             let may_return = purpose == Purpose::Other && had > has;
             let removed = self.removed(&now, &gone);
@@ -108,10 +124,27 @@ impl KnownDisks {
             return Vec::new();
         }
         let view = self.survey.view();
-        let unseen = listed_among(&now.view().unseen().cloned().collect::<Vec<_>>(), gone);
+        // A volume whose bays are gone too may have a loose cable or controller.
+        let loose =
+            self.survey.listed.iter().filter(|it| it.is_volume() && !it.has_bay_in(&now.listed));
+        let unseen: Vec<_> = now.view().unseen().chain(loose).cloned().collect();
+        let unseen = listed_among(&unseen, gone);
         let listed = (0..view.devices.len()).filter(|it| view.lists(*it));
         let listed = listed.map(|it| &view.devices[it].disk);
         listed.filter(|it| gone.contains(it) && !unseen.contains(it)).cloned().collect()
+    }
+
+    fn removed_drives(&self, now: &Survey) -> Vec<Disk> {
+        let is_gone = |drive: &Disk| now.listed.iter().all(|it| it.disk.serial != drive.serial);
+        let mut drives = Vec::new();
+        if !now.listed.is_empty() && self.erased.is_none() {
+            let view = self.survey.view();
+            let unseen = view.media.iter().filter(|it| it.1.is_hidden || it.1.devices.is_empty());
+            let used = unseen.filter(|it| !it.0.is_volume() && it.0.kind != MediumKind::Spare);
+            drives.extend(used.map(|it| it.0.disk.clone()).filter(|it| serial(it).is_some()));
+        }
+        drives.extend_from_slice(&self.survey.removed_drives);
+        drives.into_iter().filter(is_gone).take(MISSING_MAX).collect()
     }
 
     /// Those of the `gone` disks that have become drives of a volume.
@@ -122,7 +155,7 @@ impl KnownDisks {
         let volumes = self.survey.listed.iter().filter(|it| it.is_volume()).cloned();
         let volumes = listed_among(&volumes.collect::<Vec<_>>(), gone);
         let mut members = listed_among(&drives, gone);
-        members.retain(|it| super::identity::serial(it).is_some() || !volumes.contains(it));
+        members.retain(|it| serial(it).is_some() || !volumes.contains(it));
         members
     }
 

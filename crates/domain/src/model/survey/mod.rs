@@ -58,6 +58,10 @@ pub struct Survey {
     /// How many disks fewer the machine has than it had since its last cleaning or inspection.
     #[serde(skip_serializing_if = "is_zero")]
     pub missing_count: usize,
+    /// The drives that only the BMC has listed, and that have left since the last erasure. Only the
+    /// erase report reads them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub removed_drives: Vec<Disk>,
 }
 
 const fn is_zero(count: &usize) -> bool {

@@ -47,6 +47,8 @@ pub enum MediumKind {
     /// Any other drive.
     #[default]
     Drive,
+    /// A drive that has failed, is about to, or is disabled.
+    FailedDrive,
     /// A hot spare.
     Spare,
 }
@@ -62,6 +64,12 @@ impl ListedMedium {
     #[must_use]
     pub const fn is_volume(&self) -> bool {
         matches!(self.kind, MediumKind::Volume | MediumKind::FailedVolume)
+    }
+
+    /// Whether the list has a bay of this volume, or its controller if its drives are unknown.
+    pub(super) fn has_bay_in(&self, listed: &[Self]) -> bool {
+        let is_beside = |it: &Self| self.drives.is_empty() && it.controller == self.controller;
+        listed.iter().any(|it| self.is_on(it) || is_beside(it))
     }
 
     /// Whether this is a volume on that drive.
@@ -196,6 +204,16 @@ impl<'a> View<'a> {
     /// the wrong ones.
     pub fn unseen(&self) -> impl Iterator<Item = &'a ListedMedium> {
         self.hidden().filter(|it| it.kind <= MediumKind::DirectDrive)
+    }
+
+    /// The failed media that the agent does not see, and those in which it finds no capacity.
+    pub(super) fn failed(&self) -> impl Iterator<Item = &'a ListedMedium> {
+        let is_dead = |it: &usize| self.devices[*it].disk.size_bytes == 0;
+        let kinds = [MediumKind::FailedVolume, MediumKind::FailedDrive];
+        let failed = self.media.iter().filter(move |(medium, found)| {
+            (found.is_hidden && kinds.contains(&medium.kind)) || found.devices.iter().any(is_dead)
+        });
+        failed.map(|(medium, _)| *medium)
     }
 
     pub(super) fn hidden(&self) -> impl Iterator<Item = &'a ListedMedium> {

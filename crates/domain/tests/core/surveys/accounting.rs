@@ -40,6 +40,21 @@ fn report_names_each_disk_that_has_left() {
 }
 
 #[test]
+fn replaced_drive_of_a_volume_and_failed_drive_are_named() {
+    let boot = |serial: &str| {
+        let member = with(drive("BAY1", 8), |it| serial.clone_into(&mut it.disk.serial));
+        let failed = with(drive("DEAD", 4), |it| it.kind = MediumKind::FailedDrive);
+        listing(&[volume("os", 8, &["BAY1"]), member, failed], [data("sda", 8, "MIRROR")])
+    };
+    let known = seen_in_turn(["FIRST", "SECOND", "SECOND"].map(boot));
+    let done = known.survey.present();
+    assert_eq!(added(&known, &done, None), ["BAY1 unknown", "DEAD skipped", "BAY1 skipped"]);
+    let policy = DiskRules::default().policy;
+    let account = account(&known, &Shortfall::default(), &policy, &Erasure::default());
+    assert_has(&account.warning.unwrap(), &["serial FIRST", "serial DEAD"]);
+}
+
+#[test]
 fn drive_is_hidden_unless_a_device_has_its_serial_number_in_some_form() {
     let listed = [drive("Z1Z0ABCD", 48)];
     for disk in [("", 48), ("Z1Z0ABCD", 40), ("Model_Z1Z0ABCD", 48), ("Z1Z0ABCD0000C4123XYZ", 48)] {
