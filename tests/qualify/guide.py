@@ -71,7 +71,8 @@ def guide(bench: Bench) -> None:
     bessemer("node show first", SERIAL.lower(), SPARE, "DATA0815")
 
     deploy = "node deploy first --image ./system.raw --ssh-key key.pub --provide"
-    bessemer(f"{deploy} --dry-run", "root", status=2)
+    preview = bessemer(f"{deploy} --dry-run")
+    check(re.search("(written|erased) .*DATA0815", preview), "the preview hides the loss of the data disk")
     bessemer("""node set first --property 'skip_block_devices=[{"serial": "DATA0815"}]'""")
     deploy += f" --root-device serial={SPARE}"
     preview = bessemer(f"{deploy} --dry-run")

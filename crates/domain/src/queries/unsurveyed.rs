@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 
 use super::disks::{last_survey, root_request, rules, work};
 use crate::machine::State;
-use crate::model::disks::{Hints, selected};
+use crate::model::disks::{Hints, has_operator, selected};
 use crate::model::node::{Disk, DiskHints, Node};
 use crate::model::survey::identity::{id_hint, missing, stable_hints};
 use crate::model::survey::{
-    Fate, Home, KERNEL_HINTS, Place, RootRequest, RootVolume, Source, Survey, Work, Writer, plan,
+    Fate, Home, Place, RootRequest, RootVolume, Source, Survey, Work, Writer, lasting, plan,
 };
 use crate::model::{Problem, Reason};
 
@@ -20,7 +20,7 @@ use crate::model::{Problem, Reason};
 #[non_exhaustive]
 pub struct PythonAgentRoot {
     pub hints: Hints,
-    /// The disk whose id they include. The agent writes that one, or none.
+    /// The disk whose id, position or size they include. The agent writes that one, or none.
     pub disk: Option<Disk>,
     /// Whether the deployment may go to another disk if the machine lacks that one.
     pub is_optional: bool,
@@ -53,12 +53,24 @@ pub fn python_agent_root(state: &State, node: &Node) -> Result<PythonAgentRoot, 
         root.hints = id.or_else(|| size_hint(&volume.disk)).into_iter().collect();
         return Ok(root);
     }
-    let kept = request.kept().filter(|it| it.is_meant_by(&request.hints)).and_then(Home::disk);
+    let kept = request.kept().and_then(Home::disk);
     let is_listed = |it: &&Disk| missing(std::slice::from_ref(it), &listing).is_empty();
     if let Some(home) = kept.filter(|it| request.is_own || is_listed(it)) {
+        // A replacement is recorded without an id.
+        let is_in_place = |it: &&Disk| {
+            !it.by_path.is_empty()
+                && (&it.by_path, it.size_bytes) == (&home.by_path, home.size_bytes)
+        };
+        let listed = listing.iter().find(is_in_place).filter(|_| id_hint(home, &[]).is_none());
+        let home = listed.unwrap_or(home);
         let fallback = replacement_hints(home, &request.hints, &survey);
         return Ok(match fallback {
-            Some(hints) if survey.is_outdated => PythonAgentRoot { hints, ..root },
+            Some(hints) if survey.is_outdated => {
+                // The next rebuild needs the same guard, and has no id either.
+                let Disk { name, size_bytes, by_path, .. } = home.clone();
+                let disk = Disk { name, size_bytes, by_path, ..Disk::default() };
+                PythonAgentRoot { disk: (hints != request.hints).then_some(disk), hints, ..root }
+            }
             fallback => PythonAgentRoot {
                 hints: stable_hints(home, &listing),
                 disk: Some(home.clone()),
@@ -127,14 +139,15 @@ pub fn for_python_agent(state: &State, node: &Node) -> Node {
 }
 
 /// The hints for a kickstart. A kernel name gives way to the position or the WWN of the system's
-/// disk, and no hints to those of the root volume.
+/// disk.
 #[must_use]
 pub fn installer_hints(state: &State, node: &Node) -> Hints {
     let request = root_request(state, node);
-    let disk = match default_volume(&request) {
-        Some(volume) => Some(volume.device.as_ref().unwrap_or(&volume.volume.disk)),
-        None => request.kept().and_then(Home::disk).filter(|_| request.hints.contains_key("name")),
+    let listing = last_survey(state, node).plain_disks();
+    let is_meant = |it: &&Disk| {
+        request.hints.contains_key("name") && missing(std::slice::from_ref(it), &listing).is_empty()
     };
+    let disk = request.kept().and_then(Home::disk).filter(is_meant);
     let ids = disk.into_iter().flat_map(|it| [("by_path", &it.by_path), ("wwn", &it.wwn)]);
     let mut ids = ids.filter(|it| !it.1.is_empty()).map(|it| (it.0.to_owned(), it.1.clone()));
     ids.next().map_or_else(|| request.hints.clone(), |id| [id].into())
@@ -152,12 +165,17 @@ fn size_hint(disk: &Disk) -> Option<(String, String)> {
 
 /// Hints for a replacement of the system's disk that can select none of the other known disks.
 fn replacement_hints(home: &Disk, hints: &Hints, survey: &Survey) -> Option<Hints> {
+    let is_id = |name: &String| name == "serial" || name.starts_with("wwn");
+    if hints.keys().any(is_id) && !has_operator(hints) {
+        return None;
+    }
     let others = missing(&survey.plain_disks(), std::slice::from_ref(home));
     let mut sized = hints.clone();
     sized.extend(size_hint(home));
-    [hints.clone(), sized].into_iter().find(|hints| {
-        let mut lasting = hints.clone();
-        lasting.retain(|name, _| !KERNEL_HINTS.contains(&name.as_str()));
-        selected(&lasting, &others).is_empty()
-    })
+    // Unlike those, its bay also excludes a disk that was added since the survey.
+    let placed = (!home.by_path.is_empty()).then(|| {
+        lasting(hints).into_iter().chain([("by_path".to_owned(), home.by_path.clone())]).collect()
+    });
+    let mut all = placed.into_iter().chain([hints.clone(), sized]);
+    all.find(|hints| selected(&lasting(hints), &others).is_empty())
 }

@@ -295,14 +295,18 @@ async fn rejects_ambiguous_root_disk_without_writing() {
     let other = machine.directory.path().join("other");
     std::fs::File::create(&other).unwrap().set_len(5 << 30).unwrap();
     machine.more_disks.push(other.clone());
+    let disks = [machine.disk(), other].map(|path| {
+        let mut file = std::fs::File::options().write(true).open(&path).unwrap();
+        std::io::Write::write_all(&mut file, b"data").unwrap();
+        (path, file.metadata().unwrap().modified().unwrap())
+    });
     machine.start(&api);
     conductor.session(1).await;
     conductor.send(cache.task("plan/4", false)).await;
     let Update::Failed(failed) = conductor.end("plan/4").await else { panic!("a disk was chosen") };
     assert_eq!(failed.reason, "AMBIGUOUS_ROOT_DEVICE");
-    for disk in [&machine.disk(), &other] {
+    for (disk, modified) in &disks {
         assert!(failed.message.contains(&disk.display().to_string()), "{}", failed.message);
-        let written = std::os::unix::fs::MetadataExt::blocks(&std::fs::metadata(disk).unwrap());
-        assert_eq!(written, 0, "{}", disk.display());
+        assert_eq!(std::fs::metadata(disk).unwrap().modified().unwrap(), *modified);
     }
 }

@@ -95,7 +95,7 @@ impl Api {
             let spec = self
                 .check_resolved(state, Purpose::Deploy(node), &given)
                 .map_err(|it| it.to_string())?;
-            check_accepted(node, &spec)?;
+            check_accepted(state, node, &spec)?;
             self.preflight(state, node, &spec, None).map_err(|problem| problem.message)
         });
         let results = [
@@ -122,7 +122,7 @@ impl Api {
     ) -> Result<(), String> {
         let checked = self.check_request(requester, state, Purpose::Deploy(node), given).await;
         let Checked { spec, image, .. } = checked.map_err(|it| it.to_string())?;
-        check_accepted(node, &spec)?;
+        check_accepted(state, node, &spec)?;
         let project = requester.who.project();
         check_granted(project, state, node, &spec).map_err(|it| it.to_string())?;
         let image = match image {
@@ -146,8 +146,9 @@ impl Api {
 }
 
 /// Whether the ledger would accept the deployment, were the node available.
-fn check_accepted(node: &Node, spec: &DeploymentSpec) -> Result<(), String> {
-    node.check_deployment(spec).map_err(|invalid| invalid.under("deployment").to_string())
+fn check_accepted(state: &State, node: &Node, spec: &DeploymentSpec) -> Result<(), String> {
+    let checked = state.with_hints(node, spec).and_then(|it| node.check_deployment(&it));
+    checked.map_err(|invalid| invalid.under("deployment").to_string())
 }
 
 /// The node's own boot settings, disk policy and root device hints, unless a given deployment has

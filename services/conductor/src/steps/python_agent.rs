@@ -6,7 +6,9 @@
 use bessemer_domain::Reason;
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::Source;
-use bessemer_domain::queries::disks::{PythonAgentRoot, last_survey, python_agent_root};
+use bessemer_domain::queries::disks::{
+    PythonAgentRoot, last_survey, python_agent_root, root_request,
+};
 
 use super::context::{Context, observe, read};
 use super::job::{Failure, Job};
@@ -23,7 +25,7 @@ fn suggested(context: &Context, job: &Job) -> Result<Option<PythonAgentRoot>, Fa
     })
 }
 
-/// Records the disk that the agent has just written, if the agent was given the disk's id.
+/// Records the disk that the agent has just written, if its hints have described one.
 pub(super) async fn record_root(context: &Context, job: &Job) -> Result<(), Failure> {
     match suggested(context, job)?.and_then(|root| root.disk) {
         Some(disk) => observe(context, job, Observation::RootDisk(disk)).await,
@@ -32,7 +34,7 @@ pub(super) async fn record_root(context: &Context, job: &Job) -> Result<(), Fail
 }
 
 /// If the machine lacks the suggested disk, and the deployment does not depend on it, boots an
-/// agent that gets only the deployment's own hints. Returns whether it has.
+/// agent that gets hints without its id. Returns whether it has.
 pub(super) async fn withdraw_suggestion(
     context: &Context,
     job: &Job,
@@ -57,7 +59,7 @@ pub(super) async fn withdraw_suggestion(
 
 /// The failure of a write, with the agent's message for a lost root disk in our terms.
 pub(super) fn explain(context: &Context, job: &Job, failure: Failure) -> Failure {
-    match read(context, job, |state, node| state.root_disk(node)) {
+    match read(context, job, |state, node| root_request(state, node).kept()?.disk().cloned()) {
         Ok(Some(kept)) if failure.message.contains(NO_DISK) => {
             let message = format!(
                 "the root disk {kept} is not available, and nothing was written: {}",

@@ -127,7 +127,13 @@ async fn choose(context: &Context, job: &Job) -> Result<(), Failure> {
         // It may create the disk, or need none. Hints with the id of a lost disk match nothing.
         let is_exact = |it: &Disk| request.is_own && id_hint(it, &[]).is_some();
         let may_mistake = request.kept().and_then(Home::disk).is_some_and(|it| !is_exact(it));
-        return if may_mistake { hints.map(drop) } else { Ok(()) };
+        // Without a later write, nothing else would keep it from the data that its hints match.
+        let matches_data = hints
+            .as_ref()
+            .is_err_and(|it| it.reason == Reason::AmbiguousRootDevice.as_str())
+            && !request.hints.is_empty()
+            && deployment_of(context, job)?.spec.deploy_interface == DeployInterface::CustomAgent;
+        return if may_mistake || matches_data { hints.map(drop) } else { Ok(()) };
     }
     let mut task = FindRootDeviceTask::default();
     task.root_device.extend(hints?);

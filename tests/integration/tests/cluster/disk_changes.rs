@@ -74,6 +74,25 @@ async fn replaced_root_disk_is_written_only_when_it_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn plugin_is_not_given_a_data_disk_by_changed_hints_of_the_node() {
+    let site = Site::start(1).await;
+    let script = r#"#!/bin/sh
+        if [ "$1" = describe ]; then echo '{"steps": [{"name": "install"}]}'; else cat >/dev/null; fi
+    "#;
+    crate::plugins::install(&site.cluster, "install", script);
+    fs::rename(site.cluster.home().join("steps.d"), site.file(0, "steps.d")).unwrap();
+    plug(&site, "a", "SYSTEM");
+    let hint = |serial| format!(r#"--property root_device={{"serial":"{serial}"}}"#);
+    site.enroll(0, "n", &format!("--port {} {}", mac_address(0), hint("SYSTEM"))).await;
+    let steps = r#"[{"step":"install","priority":80}]"#;
+    let options = format!("--deploy-interface custom-agent --deploy-steps {steps} --wait");
+    site.succeeds(&format!("node deploy n --provide {options}")).await;
+    plug(&site, "b", "DATA");
+    site.succeeds(&format!("node set n {}", hint("DATA"))).await;
+    site.fails(&format!("node rebuild n {options}"), &["other data", "serial DATA"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn disk_that_a_previewed_order_has_missed_still_fails_the_cleaning() {
     let (site, data) = deployed(IMAGE_BYTES).await;
     let facts = facts(&site, "node rebuild n").await;

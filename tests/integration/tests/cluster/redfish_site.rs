@@ -149,6 +149,7 @@ fn start_agent(machine: usize, home: &Path, environment: &[(&str, OsString)]) ->
     if let Ok(uuid) = fs::read_to_string(home.join("uuid")) {
         agent.arg("--system-uuid").arg(uuid);
     }
+    agent.arg("--steps-dir").arg(home.join("steps.d"));
     agent.envs(environment.to_vec());
     agent.stdin(Stdio::null()).kill_on_drop(true).spawn().unwrap()
 }

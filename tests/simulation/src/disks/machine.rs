@@ -33,6 +33,8 @@ pub(super) struct Medium {
     pub(super) is_visible: bool,
     /// Whether an agent has seen it since the last cleaning or inspection.
     pub(super) was_seen: bool,
+    /// Whether the BMC has lost a hidden volume too, with its drives.
+    pub(super) is_unplugged: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -58,7 +60,7 @@ pub(super) struct Machine {
     pub(super) root_volume_is_new: Option<bool>,
     /// The most slots that an agent has found filled since the last cleaning or inspection.
     pub(super) most_filled: usize,
-    /// Whether an agent has since missed a volume, so that an unlisted disk could pass for it.
+    /// Whether an agent has since missed a volume, whose return can mask an unlisted medium.
     pub(super) has_hidden_volume: bool,
     /// Whether the system is still the adopted one, whose disk nobody has recorded.
     pub(super) is_adopted: bool,
@@ -76,6 +78,8 @@ pub(super) enum Change {
     },
     Remove(usize),
     Hide(usize),
+    /// Hides a volume and its drives, also from the BMC.
+    Unplug(usize),
     Return(usize),
     SpareTakesOver,
     /// The system stores data on every blank disk.
@@ -127,7 +131,15 @@ impl Machine {
 
     /// The slots that an agent finds filled. Where a BMC lists them, volumes may come and go.
     pub(super) fn filled(&self, world: &World) -> usize {
-        self.visible().iter().filter(|it| BAYS.contains(it) || world.bmc == Bmc::NoList).count()
+        let is_filled = |slot: &usize| match BAYS.contains(slot) || world.bmc == Bmc::NoList {
+            true => self.slots[*slot].is_some_and(|it| it.is_visible),
+            false => !self.is_unplugged(*slot),
+        };
+        (0..SLOTS).filter(is_filled).count()
+    }
+
+    pub(super) fn is_unplugged(&self, slot: usize) -> bool {
+        self.slots[slot].is_some_and(|it| it.is_unplugged)
     }
 
     pub(super) fn is_protected(&self, world: &World, slot: usize) -> bool {
@@ -149,8 +161,10 @@ impl Machine {
         if self.changes_left == 0 {
             return changes;
         }
-        changes.extend(self.media().map(|it| Change::Remove(it.0)));
+        changes.extend(self.media().filter(|it| !it.1.is_unplugged).map(|it| Change::Remove(it.0)));
         changes.extend(self.visible().into_iter().map(Change::Hide));
+        let volumes = self.visible().into_iter().filter(|it| !BAYS.contains(it));
+        changes.extend(volumes.filter(|_| world.has_loose_cables).map(Change::Unplug));
         let insert = |slot, gib, content| Change::Insert { slot, gib, content };
         // The bays that have always been empty are alike.
         let unused = BAYS.into_iter().find(|it| self.generations[*it] == 0);
@@ -174,8 +188,10 @@ impl Machine {
         match change {
             Change::Insert { slot, gib, content } => next.insert(slot, gib, content),
             Change::Remove(slot) => next.remove(slot),
-            Change::Hide(slot) | Change::Return(slot) => {
-                next.slots[slot].iter_mut().for_each(|it| it.is_visible = !it.is_visible);
+            Change::Hide(slot) | Change::Unplug(slot) | Change::Return(slot) => {
+                let is_visible = matches!(change, Change::Return(_));
+                let is_unplugged = matches!(change, Change::Unplug(_));
+                next.slots[slot] = Some(Medium { is_visible, is_unplugged, ..self.at(slot) });
             }
             Change::SpareTakesOver => next.uses_spare = true,
             Change::TenantWrites => {
@@ -191,8 +207,14 @@ impl Machine {
         self.remove(slot);
         let generation = self.generations[slot];
         self.generations[slot] += 1;
-        self.slots[slot] =
-            Some(Medium { generation, gib, content, is_visible: true, was_seen: false });
+        self.slots[slot] = Some(Medium {
+            generation,
+            gib,
+            content,
+            is_visible: true,
+            was_seen: false,
+            is_unplugged: false,
+        });
     }
 
     pub(super) fn remove(&mut self, slot: usize) {
@@ -215,7 +237,9 @@ impl Machine {
     }
 
     fn hides_volume(&self, world: &World) -> bool {
-        world.bmc == Bmc::WithoutBays && self.slots[ROOT_VOLUME].is_some_and(|it| !it.is_visible)
+        let mut volumes = self.media().filter(|it| !BAYS.contains(&it.0));
+        (world.bmc == Bmc::WithoutBays || world.has_loose_cables)
+            && volumes.any(|(_, it)| !it.is_visible && !it.is_unplugged)
     }
 
     pub(super) fn end_tenancy(&mut self) {

@@ -39,8 +39,9 @@ impl Oracle<'_> {
 
     /// Whether anything shows that this medium is hidden. Without a list, an added disk masks it.
     fn is_evident(&self, slot: usize) -> bool {
-        let has_unlisted = self.machine.visible().iter().any(|it| !is_listed(self.world, *it));
-        (is_listed(self.world, slot) && !has_unlisted)
+        let has_unlisted =
+            self.machine.visible().iter().any(|it| !is_listed(self.world, self.machine, *it));
+        (is_listed(self.world, self.machine, slot) && !has_unlisted)
             || (self.machine.at(slot).was_seen
                 && self.has_emptied_bay()
                 && !self.machine.has_hidden_volume)
@@ -55,7 +56,8 @@ impl Oracle<'_> {
     /// Whether the BMC's list cannot tell this volume from another medium.
     fn has_twin(&self, slot: usize) -> bool {
         let mut others = self.machine.media().filter(|it| it.0 != slot);
-        let is_anonymous = |other| other >= ROOT_VOLUME || !is_listed(self.world, other);
+        let is_anonymous =
+            |other| other >= ROOT_VOLUME || !is_listed(self.world, self.machine, other);
         self.world.bmc != Bmc::WithWwns
             && others.any(|(other, it)| is_anonymous(other) && it.gib == self.world.sizes[slot])
     }
@@ -87,7 +89,7 @@ impl Oracle<'_> {
         }
     }
 
-    /// `named` is the slot whose serial number is the hint. `reported` are the slots that a warning
+    /// `named` is the slot whose id is the hint. `reported` are the slots that a warning
     /// names as not erased.
     pub(super) fn written(
         &self,
@@ -161,13 +163,14 @@ impl Oracle<'_> {
     pub(super) fn cleaned(&self, cleaning: &Cleaning) -> Verdict {
         let Self { world, machine } = *self;
         if !cleaning.has_succeeded {
-            let is_listed = machine.media().any(|it| !it.1.is_visible && is_listed(world, it.0));
+            let is_listed =
+                machine.media().any(|it| !it.1.is_visible && is_listed(world, machine, it.0));
             require(is_listed || !cleaning.has_consent, "a cleaning fails despite consent")?;
             return require(!self.is_whole(), "a cleaning fails needlessly");
         }
         for (slot, medium) in machine.media().filter(|it| it.1.content != Content::Blank) {
             if !medium.is_visible && !machine.is_protected(world, slot) {
-                let is_accepted = cleaning.has_consent && !is_listed(world, slot);
+                let is_accepted = cleaning.has_consent && !is_listed(world, machine, slot);
                 require(is_accepted || !self.is_evident(slot), "data is left without consent")?;
                 let is_named = cleaning.warning.contains(&serial(slot, medium.generation));
                 require(is_named || !medium.was_seen, "data is left without a warning")?;

@@ -75,7 +75,7 @@ impl Hash for Record {
         for it in &survey.listed {
             (&it.disk.name, &it.disk.serial, &it.disk.wwn, it.disk.size_bytes).hash(hasher);
         }
-        survey.missing_count.hash(hasher);
+        (survey.missing_count, Vec::from_iter(survey.removed_drives.iter().map(key))).hash(hasher);
         self.home.as_ref().map(|it| (it.disk().map(key), &it.hints)).hash(hasher);
         let volume = self.volume.as_ref();
         volume
@@ -113,7 +113,9 @@ impl Order {
         if machine.phase == Phase::Deployed && world.hint == Hint::None && world.has_ids {
             orders.extend(machine.visible().into_iter().map(Self::DeployTo));
         }
-        if world.has_controller() && world.bmc != Bmc::NoList && machine.phase != Phase::Deployed {
+        let has_raid =
+            world.has_controller() && world.bmc != Bmc::NoList && !world.has_loose_cables;
+        if has_raid && machine.phase != Phase::Deployed {
             orders.push(Self::ConfigureRaid);
         }
         orders
@@ -184,7 +186,6 @@ impl Conductor<'_> {
                 Order::Inspect | Order::Undeploy => {
                     let mut state = boot(Purpose::Inspection);
                     state.machine.accept(self.world);
-                    state.record.known.missing.retain(|_| self.world.cleans);
                     ends.push(("done", state));
                 }
             }
@@ -269,6 +270,10 @@ impl Conductor<'_> {
         }
         let request = self.request(&state, named);
         let hints = request.hints.clone();
+        let has_wwn = |slot: &usize| {
+            hints.get("wwn_with_extension") == Some(&report::disk(&state.machine, *slot).wwn)
+        };
+        let named = named.or_else(|| slots.iter().copied().find(has_wwn));
         let others = if self.lacks(Rule::WriteDespiteUnmatchedProtection) {
             Fate::AtRisk
         } else {
@@ -353,7 +358,7 @@ impl Conductor<'_> {
         };
         oracle.cleaned(&cleaning)?;
         if cleaning.has_succeeded {
-            known.survey.missing_count = 0;
+            known.survey.accept();
             known.missing.clear();
             known.erased = Some(erasure.erased_disks());
             state.record = Record { known, home: None, ..state.record };

@@ -18,7 +18,7 @@ pub(super) fn volume_name(slot: usize) -> String {
     format!("volume{slot}")
 }
 
-fn disk(machine: &Machine, slot: usize) -> Disk {
+pub(super) fn disk(machine: &Machine, slot: usize) -> Disk {
     let medium = machine.at(slot);
     let wwn = format!("0x6{slot}{:030}", medium.generation);
     Disk {
@@ -52,8 +52,10 @@ pub(super) fn survey(world: &World, machine: &Machine, order: &[usize]) -> Surve
     survey
 }
 
-pub(super) fn is_listed(world: &World, slot: usize) -> bool {
-    world.bmc != Bmc::NoList && (world.bmc != Bmc::WithoutBays || !BAYS.contains(&slot))
+pub(super) fn is_listed(world: &World, machine: &Machine, slot: usize) -> bool {
+    !machine.is_unplugged(slot)
+        && world.bmc != Bmc::NoList
+        && (world.bmc != Bmc::WithoutBays || !BAYS.contains(&slot))
 }
 
 /// Each volume is a mirror.
@@ -78,7 +80,7 @@ pub(super) fn listed(world: &World, machine: &Machine, slot: usize) -> ListedMed
 }
 
 fn listing(world: &World, machine: &Machine) -> Vec<ListedMedium> {
-    let slots = machine.media().map(|it| it.0).filter(|it| is_listed(world, *it));
+    let slots = machine.media().map(|it| it.0).filter(|it| is_listed(world, machine, *it));
     let mut media: Vec<_> = slots.map(|it| listed(world, machine, it)).collect();
     if world.has_controller() && world.bmc != Bmc::NoList {
         let drive = |name: String, kind| {
@@ -86,7 +88,9 @@ fn listing(world: &World, machine: &Machine) -> Vec<ListedMedium> {
             let disk = Disk { serial: name.clone(), name, size_bytes, ..Disk::default() };
             ListedMedium::new("RAID", disk, kind)
         };
-        let members = [ROOT_VOLUME, DATA_VOLUME].into_iter().flat_map(|it| drives_of(machine, it));
+        let volumes =
+            [ROOT_VOLUME, DATA_VOLUME].into_iter().filter(|it| !machine.is_unplugged(*it));
+        let members = volumes.flat_map(|it| drives_of(machine, it));
         media.extend(members.map(|it| drive(it, MediumKind::Drive)));
         media.extend((!machine.uses_spare).then(|| drive(SPARE.to_owned(), MediumKind::Spare)));
     }

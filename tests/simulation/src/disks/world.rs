@@ -16,6 +16,8 @@ pub struct World {
     pub(super) hint: Hint,
     pub(super) protection: Protection,
     pub(super) cleans: bool,
+    /// Whether the drives of a volume can be unplugged. No order changes volumes then.
+    pub(super) has_loose_cables: bool,
     /// Whether it starts with a system in the first bay, and with data elsewhere.
     pub(super) is_adopted: bool,
 }
@@ -68,6 +70,7 @@ const PLAIN: World = World {
     hint: Hint::None,
     protection: Protection::None,
     cleans: true,
+    has_loose_cables: false,
     is_adopted: false,
 };
 const EQUAL: [u8; 5] = [SMALL, SMALL, 0, 0, 0];
@@ -78,7 +81,7 @@ const TWINS: World =
     World { name: "twin-volumes", sizes: [0, 0, 0, SMALL, SMALL], bmc: Bmc::WithoutWwns, ..PLAIN };
 
 #[rustfmt::skip]
-pub const WORLDS: [World; 24] = [
+pub const WORLDS: [World; 25] = [
     PLAIN,
     World { name: "no-list", bmc: Bmc::NoList, ..PLAIN },
     World { name: "equal", sizes: EQUAL, ..PLAIN },
@@ -99,6 +102,7 @@ pub const WORLDS: [World; 24] = [
     World { name: "raid-storage", cleans: false, ..RAID },
     World { name: "raid-protected", protection: Protection::VolumeName, bmc: Bmc::WithoutWwns, ..RAID },
     World { name: "raid-spare", protection: Protection::Spare, ..RAID },
+    World { name: "raid-cables", has_loose_cables: true, ..RAID },
     TWINS,
     World { name: "twin-storage", cleans: false, ..TWINS },
     World { name: "twin-protected", protection: Protection::VolumeName, ..TWINS },

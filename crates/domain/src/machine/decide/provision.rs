@@ -152,7 +152,7 @@ pub(super) fn check_turn(
     refuse_in_maintenance(node, verb)?;
     let fits = spec
         .check_writes(state.feature_level)
-        .and_then(|()| node.check_fit(state.feature_level, spec));
+        .and_then(|()| node.check_fit(state.feature_level, &state.with_hints(node, spec)?));
     Ok(fits.map_err(|invalid| invalid.under("deployment"))?)
 }
 
@@ -467,7 +467,7 @@ pub(super) fn deployment_for(
     spec: &DeploymentSpec,
 ) -> Result<Box<Deployment>, Rejection> {
     let has_no_hints = spec.root_device.is_empty();
-    let spec = spec.on(&node.spec)?;
+    let spec = state.with_hints(node, spec)?;
     node.check_deployment_at(state.feature_level, &spec)
         .map_err(|invalid| invalid.under("deployment"))?;
     let deployment = Deployment {

@@ -3,7 +3,7 @@
 use crate::machine::State;
 use crate::model::disks::{Hints, has_operator};
 use crate::model::ids::NodeId;
-use crate::model::node::{Disk, DiskPolicy, Node};
+use crate::model::node::{DeploymentSpec, Disk, DiskPolicy, Node};
 use crate::model::survey::identity::{
     Recognized, describing_hints, id_hint, recognize, stable_hints,
 };
@@ -72,6 +72,29 @@ impl State {
     #[must_use]
     pub fn root_volume(&self, node: NodeId) -> Option<&RootVolume> {
         self.parts(node).current.disks.root_volume.as_deref()
+    }
+
+    /// The request with the node's hints. An installer needs the root volume as the hint `wwn`.
+    ///
+    /// # Errors
+    /// [`Invalid`] if the node's hints are.
+    pub fn with_hints(
+        &self,
+        node: &Node,
+        spec: &DeploymentSpec,
+    ) -> Result<DeploymentSpec, Invalid> {
+        let mut spec = spec.on(&node.spec)?;
+        if let Some(root) = self.root_volume(node.id)
+            && let Some(installation) = &spec.installation
+            // Without hints, a template of the request chooses the disks.
+            && (installation.ks_template.is_none() || !spec.root_device.is_empty())
+            && spec.root_device == root.hints()
+            && let wwn = &root.device.as_ref().unwrap_or(&root.volume.disk).wwn
+            && !wwn.is_empty()
+        {
+            spec.root_device = [("wwn".to_owned(), wwn.clone())].into();
+        }
+        Ok(spec)
     }
 
     /// The disk of the system that was last put on the machine, until an erasure.

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::identity::{Recognized, has_similar_size, id_hint, recognize};
-use super::root::{KERNEL_HINTS, only, preferred, usable};
+use super::identity::{Recognized, has_similar_size, id_hint, is_volume, recognize};
+use super::root::{lasting, only, preferred, usable};
 use super::{Location, Selector, Shortfall, Source, Survey, SurveyedDisk};
 use crate::model::disks::{Hints, root_candidates, selected};
 use crate::model::node::Disk;
@@ -103,9 +103,7 @@ impl Home {
             let local = usable(survey).filter(|it| disks[*it].location == Location::Local);
             local.filter(|it| selector.iter().any(|by| by.selects(&disks[*it]))).collect::<Vec<_>>()
         };
-        let mut lasting = self.hints.clone();
-        lasting
-            .retain(|name, it| !KERNEL_HINTS.contains(&name.as_str()) || it.contains("/dev/disk/"));
+        let lasting = lasting(&self.hints);
         let mut bootable = matching(&lasting);
         bootable.retain(|it| disks[*it].is_bootable());
         // An adopted system may run from a card, while a data disk has an old boot loader.
@@ -114,8 +112,10 @@ impl Home {
             !disks[*it].is_installer() && (fixed.contains(it) || writer == Writer::Adoption)
         });
         let named = matching(&self.hints);
+        let view = survey.view();
+        let failed: Vec<_> = view.failed().map(|it| it.disk.clone()).collect();
         let found = match bootable[..] {
-            [] if shortfall.total() > 0 => return None,
+            [] if shortfall.total() > 0 || !failed.is_empty() => return None,
             [] => only(preferred(survey, named)).filter(|it| !disks[*it].has_file_systems())?,
             [one] => one,
             _ => only(bootable.iter().copied().filter(|it| named.contains(it)))?,
@@ -125,9 +125,14 @@ impl Home {
         let is_better =
             |it: &usize| disks[*it].is_blank() && disks[*it].bus.rank() < disks[found].bus.rank();
         let is_only_choice = !matching(&lasting).iter().any(is_better);
-        let hints = if shortfall.unseen.is_empty() { &self.hints } else { &lasting };
-        let is_certain = !may_be_elsewhere(&disks[found], hints, missing, shortfall);
-        (is_only_choice && is_certain && survey.dead_disks().next().is_none()).then_some(found)
+        let has_names = shortfall.unseen.is_empty() && failed.is_empty();
+        let hints = if has_names { &self.hints } else { &lasting };
+        // Only the BMC knows the size of a disk that reports no capacity.
+        let has_sizes =
+            survey.dead_disks().count() <= failed.iter().filter(|it| it.size_bytes > 0).count();
+        let gone = [missing, &failed].concat();
+        let is_certain = has_sizes && !may_be_elsewhere(&disks[found], hints, &gone, shortfall);
+        (is_only_choice && is_certain).then_some(found)
     }
 }
 
@@ -152,6 +157,16 @@ fn may_be_elsewhere(
 
 fn find_recorded(disk: &Disk, survey: &Survey, missing: &[Disk]) -> Option<usize> {
     let present = survey.plain_disks();
+    // A new controller imports a volume under its own model.
+    let is_imported = |it: &Disk| {
+        is_volume(disk)
+            && it.wwn == disk.wwn
+            && it.wwn.len() > 32
+            && it.size_bytes >= disk.size_bytes
+    };
+    if let Some(index) = only((0..present.len()).filter(|it| is_imported(&present[*it]))) {
+        return Some(index);
+    }
     let mut earlier = [&present[..], missing].concat();
     let has_id = id_hint(disk, &[]).is_some();
     // An unseen volume may be a twin that no agent has reported.

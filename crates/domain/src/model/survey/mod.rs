@@ -32,7 +32,7 @@ pub use self::hints::Selector;
 pub use self::home::{Home, Place, Writer};
 pub use self::plan::{Assignment, DiskPlan, DiskRules, Fate, Work, plan};
 pub use self::previewed::{PreviewedDisks, ShownDisk};
-pub(crate) use self::root::KERNEL_HINTS;
+pub(crate) use self::root::lasting;
 pub use self::root::{Relocation, RootRequest};
 pub use self::root_volume::RootVolume;
 pub use self::view::{ListedMedium, MediumKind, View, join};

@@ -8,7 +8,7 @@
 //!
 //! On a machine without a system's disk, the disk of the last rule need not be blank.
 
-use super::identity::{has_other_ids, has_similar_size};
+use super::identity::{has_other_ids, has_similar_size, stable_hints};
 use super::plan::DiskFlags;
 use super::root_refusal as refusal;
 use super::{
@@ -19,7 +19,14 @@ use crate::model::disks::{Hints, ROOT_BYTES_MIN, has_operator, root_candidates};
 use crate::model::node::Disk;
 
 /// The hints that depend on the order in which the kernel finds the disks.
-pub(crate) const KERNEL_HINTS: [&str; 2] = ["name", "hctl"];
+const KERNEL_HINTS: [&str; 2] = ["name", "hctl"];
+
+/// The hints that select the same disks in every boot.
+pub(crate) fn lasting(hints: &Hints) -> Hints {
+    let mut hints = hints.clone();
+    hints.retain(|name, it| !KERNEL_HINTS.contains(&name.as_str()) || it.contains("/dev/disk/"));
+    hints
+}
 
 /// The inputs for the choice of the root disk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -56,17 +63,29 @@ pub enum Relocation {
 }
 
 impl RootRequest {
-    /// The hints, unless they are only those that the root volume has left on the node.
-    pub(crate) fn own_hints(&self) -> Hints {
-        let is_of_volume = self.volume.as_ref().is_some_and(|it| it.hints() == self.hints);
-        if is_of_volume { Hints::new() } else { self.hints.clone() }
+    /// The hints for this boot. The WWN of the root volume also names one that was made again, and
+    /// lapses once the BMC shows that the volume was deleted.
+    fn hints_in(&self, survey: &Survey) -> Hints {
+        let volume =
+            self.volume.as_ref().filter(|it| !self.hints.is_empty() && it.hints() == self.hints);
+        if volume.is_some_and(|it| !it.exists(survey)) {
+            return Hints::new();
+        }
+        let device = volume.and_then(|it| it.find(survey)).map(|it| &survey.disks[it]);
+        let device = device.filter(|it| it.is_blank() || self.prefers_volume());
+        device
+            .map_or_else(|| self.hints.clone(), |it| stable_hints(&it.disk, &survey.plain_disks()))
+    }
+
+    fn prefers_volume(&self) -> bool {
+        self.home.is_none() || self.volume.as_ref().is_some_and(|it| it.is_unused)
     }
 
     /// The system's disk, if the request asks for no other.
     #[must_use]
     pub fn kept(&self) -> Option<&Home> {
         let home = self.home.as_ref().filter(|_| self.relocation != Relocation::Reset);
-        home.filter(|it| it.is_meant_by(&self.own_hints()))
+        home.filter(|it| it.is_meant_by(&self.hints))
     }
 }
 
@@ -107,7 +126,7 @@ pub(super) fn choose(
     let found = found.filter(|it| !survey.is_member(&survey.disks[*it].disk));
     let stays = found.filter(|it| request.kept().is_some() && !flags.is_protected[*it]);
     let choice = Choice::new(survey, flags, request, erases);
-    let is_volume_first = home.is_none() || request.volume.as_ref().is_some_and(|it| it.is_unused);
+    let is_volume_first = home.is_none() || request.prefers_volume();
     let volume = choice.as_ref().ok().filter(|_| is_volume_first).map(Choice::volume);
 
     let index = match (volume.transpose()?.flatten(), stays, home) {
@@ -130,7 +149,7 @@ impl<'a> Choice<'a> {
         request: &'a RootRequest,
         erases: bool,
     ) -> Result<Self, Problem> {
-        let hints = request.own_hints();
+        let hints = request.hints_in(survey);
         let selector = Selector::new("root_device", &hints, survey)?;
         let mut choice =
             Self { survey, flags, request, hints, selector, matching: Vec::new(), erases };
@@ -190,38 +209,73 @@ impl<'a> Choice<'a> {
             return Err(lost.map_or_else(|| refusal::incomplete(survey), |it| refuse(it, rest)));
         }
         // The system may run from a card or a stick, beside disks with its data.
-        let is_alike = |it: &usize| {
-            home.disk().is_some_and(|disk| has_similar_size(&survey.disks[*it].disk, disk))
-        };
-        let alike: Vec<_> = self.matching.iter().copied().filter(is_alike).collect();
-        let mut candidates = match (self.candidates(), lost) {
+        let alike = self.alike(lost);
+        let candidates = match (self.candidates(), lost) {
             (Err(problem), Some(disk)) if alike.is_empty() => {
                 return Err(refuse(disk, &problem.message));
             }
             (Err(problem), None) if own.is_none() => return Err(problem),
             (candidates, _) => candidates.unwrap_or_default(),
         };
-        let others = candidates.clone();
-        // Where the contents are unknown, only the size shows a replacement.
-        let is_replacement = |it: &usize| {
-            let is_only = alike == [*it] || usable(survey).count() == 1;
-            self.is_blank(*it)
-                || (survey.disks[*it].contents.is_none() && is_only && found.is_none())
-        };
-        if lost.is_some() && alike.iter().any(is_replacement) {
-            candidates.clone_from(&alike);
-        }
-        candidates.retain(|it| is_replacement(it) && Some(*it) != own);
-        candidates.extend(own);
         if let Some(volume) = self.volume()?.filter(|it| self.is_blank(*it) || Some(*it) == own) {
             return Ok(volume);
         }
-        let best = self.best(preferred(survey, candidates));
+        let mut free = self.replacements(home, found, &candidates, &alike);
+        free.retain(|it| Some(*it) != own);
+        free.extend(own);
+        let best = self.best(preferred(survey, free));
         let first = own.filter(|it| best.contains(it)).or_else(|| best.first().copied());
         first.ok_or_else(|| match lost {
-            Some(disk) => refuse(disk, &refusal::contents(survey, &others)),
-            None => refusal::other_data(survey, &others),
+            Some(disk) => refuse(disk, &refusal::contents(survey, &candidates)),
+            None => refusal::other_data(survey, &candidates),
         })
+    }
+
+    /// The matching disks with the size of the lost one. A kernel name that has gone to a disk with
+    /// data excludes none.
+    fn alike(&self, lost: Option<&Disk>) -> Vec<usize> {
+        let is_open =
+            lasting(&self.hints).is_empty() && self.matching.iter().all(|it| !self.is_blank(*it));
+        let matches = |it: &usize| self.matching.contains(it) || (is_open && self.is_allowed(*it));
+        let has_size = |it: &usize| {
+            lost.is_some_and(|own| has_similar_size(&self.survey.disks[*it].disk, own))
+        };
+        usable(self.survey).filter(|it| matches(it) && has_size(it)).collect()
+    }
+
+    /// The blank disks that may take the place of the system's: those of its size, or else any.
+    fn replacements(
+        &self,
+        home: &Home,
+        found: Option<usize>,
+        candidates: &[usize],
+        alike: &[usize],
+    ) -> Vec<usize> {
+        let disks = &self.survey.disks;
+        // Where the contents are unknown, only the position shows a replacement.
+        let is_in_place = |index: usize, own: &Disk| match &disks[index].disk {
+            it if it.by_path.is_empty() || own.by_path.is_empty() => {
+                it.name == own.name && has_similar_size(it, own) && alike.len() < 2
+            }
+            it => it.by_path == own.by_path,
+        };
+        let is_free = |it: &usize| {
+            let own = home.disk().filter(|_| disks[*it].contents.is_none() && found.is_none());
+            self.is_blank(*it) || own.is_some_and(|own| is_in_place(*it, own))
+        };
+        if alike.iter().any(is_free) {
+            return alike.iter().copied().filter(is_free).collect();
+        }
+        // A disk that can boot and fits better may be the system's, or a copy of it.
+        let is_lost = found.is_none() && self.request.kept().is_some() && !self.erases;
+        let is_better = |it: &usize, other: &usize| match self.hints.is_empty() {
+            true => disks[*it].disk.size_bytes < disks[*other].disk.size_bytes,
+            false => alike.contains(it),
+        };
+        let is_outranked = |other: &usize| {
+            is_lost && candidates.iter().any(|it| disks[*it].is_bootable() && is_better(it, other))
+        };
+        candidates.iter().copied().filter(|it| is_free(it) && !is_outranked(it)).collect()
     }
 
     /// The disk that the request names: by an id, or as the only match of changed hints.

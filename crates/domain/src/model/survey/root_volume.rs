@@ -44,17 +44,20 @@ impl RootVolume {
             let has_id = it.disk.name == own.disk.name;
             let has_drive = it.drives.iter().any(|drive| own.drives.contains(drive));
             let has_name = it.volume_name == own.volume_name;
+            let has_place = it.drives == own.drives && has_similar_size(&it.disk, &own.disk);
             it.is_volume()
                 && it.controller == own.controller
-                && ((has_name && (has_id || has_drive)) || (has_id && has_drive))
+                && ((has_name && has_id) || (has_drive && (has_name || has_id || has_place)))
         };
         let same = (0..listed.len()).filter(|it| is_same(&listed[*it]));
-        same.min_by_key(|it| listed[*it].disk.name != own.disk.name)
+        same.min_by_key(|it| {
+            (listed[*it].disk.name != own.disk.name, listed[*it].volume_name != own.volume_name)
+        })
     }
 
-    /// False only if the BMC's list lacks it, and the agent's too.
+    /// False only if the BMC's list has its drives without it, and the agent does not see it.
     pub(super) fn exists(&self, survey: &Survey) -> bool {
-        survey.listed.is_empty()
+        !self.volume.has_bay_in(&survey.listed)
             || self.position(&survey.listed).is_some()
             || self.recognize(survey).is_some()
     }

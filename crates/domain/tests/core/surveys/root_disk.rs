@@ -1,6 +1,8 @@
 //! The choice of the disk for a system.
 
-use bessemer_domain::model::survey::{Access, Home, Location, Place, Relocation, Writer};
+use bessemer_domain::model::survey::{
+    Access, Home, Location, Place, Relocation, RootVolume, Writer,
+};
 
 use super::*;
 
@@ -209,7 +211,7 @@ fn remaining_disk_is_not_taken_for_an_adopted_system_whose_disk_may_be_gone() {
     let earlier = [system("sda", 8, "SYS"), system("sdb", 16, "DATA")];
     let chosen = |pairs| chosen_after(&earlier, &[system("sda", 16, "DATA")], adopted(pairs));
     for pairs in [&[][..], &[("rotational", "false")]] {
-        assert_has(&chosen(pairs), &["AMBIGUOUS_ROOT_DEVICE", "other data"]);
+        assert_has(&chosen(pairs), &["AMBIGUOUS_ROOT_DEVICE", "a disk that is missing"]);
     }
     assert_eq!(chosen(&[("serial", "DATA")]), "sda");
     assert_eq!(chosen(&[("size", "16")]), "sda");
@@ -229,7 +231,7 @@ fn adopted_system_is_not_left_for_the_replacement_of_a_data_disk() {
         let earlier = [system("sda", 8, "SYS"), data("sdb", gib, "DATA")];
         let disks = [system("sda", 8, "SYS"), blank("sdb", gib, "NEW")];
         assert_eq!(chosen_after(&earlier, &disks, adopted(&[])), "sda");
-        assert_eq!(chosen_after(&earlier, &disks[1..], adopted(&[])), "sdb");
+        assert_has(&chosen_after(&earlier, &disks[1..], adopted(&[])), &["a disk that is missing"]);
     }
 }
 
@@ -260,4 +262,70 @@ fn adopted_system_may_be_on_a_card_beside_a_bootable_disk() {
     assert_has(&chosen(&disks, adopted(&[])), &["AMBIGUOUS_ROOT_DEVICE"]);
     disks[0].contents.as_mut().unwrap().signatures.push("ISO 9660".to_owned());
     assert_eq!(chosen(&disks, adopted(&[])), "sdb");
+}
+
+#[test]
+fn size_of_a_failed_drive_tells_whether_it_may_have_had_an_adopted_system() {
+    let dead = with(blank("sdb", 0, "DEAD"), |it| it.access = Access::NoCapacity);
+    for (gib, expected) in [(8, "AMBIGUOUS_ROOT_DEVICE"), (32, "written")] {
+        let failed = [with(drive("DEAD", gib), |it| it.kind = MediumKind::FailedDrive)];
+        for seen in [None, Some(dead.clone())] {
+            let survey = listing(&failed, [system("sda", 16, "ALIVE")].into_iter().chain(seen));
+            let found = outcome(deploying(&survey, &DiskRules::default(), adopted(&[])));
+            assert!(found.starts_with(expected), "{found}");
+        }
+    }
+}
+
+#[test]
+fn blank_disk_is_no_replacement_beside_a_better_one_that_can_boot() {
+    let disks = [system("sda", 8, "COPY"), blank("sdb", 32, "FREE"), system("sdc", 8, "TWIN")];
+    assert_has(&chosen(&disks, adopted(&[])), &["AMBIGUOUS_ROOT_DEVICE"]);
+    for pairs in [&[][..], &[("size", ">= 4")]] {
+        let request = keeping(&system("sda", 8, "SYS"), pairs);
+        assert_has(&chosen(&disks[..2], request), &["ROOT_DISK_CHANGED", "a boot loader"]);
+    }
+}
+
+#[test]
+fn replacement_is_taken_although_a_data_disk_has_its_kernel_name() {
+    let request = keeping(&system("sda", 8, "SYS"), &[("name", "/dev/sda")]);
+    assert_eq!(chosen(&[data("sda", 16, "DATA"), blank("sdb", 8, "NEW")], request), "sdb");
+}
+
+#[test]
+fn unexamined_disk_is_a_replacement_only_in_the_same_bay() {
+    let at = |path: &str, serial| {
+        SurveyedDisk::unexamined(with(disk("sda", 8, serial), |it| {
+            path.clone_into(&mut it.by_path)
+        }))
+    };
+    let request = || keeping(&at("bay-1", "SYS"), &[]);
+    assert_eq!(chosen(&[at("bay-1", "NEW")], request()), "sda");
+    assert_has(&chosen(&[at("bay-2", "DATA")], request()), &["ROOT_DISK_CHANGED"]);
+}
+
+const VOLUME_WWN: &str = "0x600508b1001c123456789abcdef01234";
+
+#[test]
+fn volume_is_recognized_behind_another_controller() {
+    let behind = |model: &str| {
+        with(system("sda", 8, ""), |it| {
+            VOLUME_WWN.clone_into(&mut it.disk.wwn);
+            model.clone_into(&mut it.disk.model);
+        })
+    };
+    assert_eq!(chosen(&[behind("H965i")], keeping(&behind("H755"), &[])), "sda");
+}
+
+#[test]
+fn wwn_of_the_root_volume_names_that_volume_or_none() {
+    let first = with(volume("os", 8, &["LEFT"]), |it| VOLUME_WWN.clone_into(&mut it.disk.wwn));
+    let mut request = hinted(&[("wwn_with_extension", VOLUME_WWN)]);
+    request.volume = Some(RootVolume::new(first));
+    let plan = |survey| outcome(deploying(&survey, &DiskRules::default(), request.clone()));
+    let other = blank("sda", 6, "OTHER");
+    assert_has(&plan(listing(&[drive("OTHER", 6)], [other.clone()])), &["NO_ROOT_DEVICE"]);
+    let again = [volume("renamed", 8, &["LEFT"]), drive("LEFT", 8)];
+    assert_eq!(plan(listing(&again, [other, blank("sdb", 8, "MIRROR")])), "kept, written");
 }
