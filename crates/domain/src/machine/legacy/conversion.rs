@@ -8,6 +8,7 @@ use crate::machine::record::deployment::DeploymentParts;
 use crate::machine::record::disks::Disks;
 use crate::machine::record::system::{Installed, Origin, System};
 use crate::machine::record::{Storage, StorageRecord};
+use crate::model::Topic;
 use crate::model::node::{Deployment, DiskPolicy, Node};
 use crate::model::survey::{Home, Place, Writer};
 
@@ -22,6 +23,14 @@ pub(crate) fn convert(state: &State, node: &Node) -> Storage {
     };
     let system = if old.is_from_backup() { System::Restored(Box::new(system)) } else { system };
     Storage { disks: disks(old, state, node), system, deployment }
+}
+
+/// The warning that stops `abort`, for an order that has not found the disk of the system that it
+/// has stopped.
+pub(crate) fn lost_system(new: &Storage) -> Option<(Topic, String)> {
+    let own = new.stopped_deployment().and_then(|_| new.system.home()?.disk()?.id_hint())?;
+    let disk = new.disks.missing.iter().find(|it| it.id_hint().as_ref() == Some(&own))?;
+    Some((Topic::SystemDisk, format!("the agent did not find the system's disk {disk}")))
 }
 
 fn disks(old: &Old, state: &State, node: &Node) -> Disks {

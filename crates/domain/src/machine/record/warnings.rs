@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::Topic;
-use crate::model::node::{Node, Step};
+use crate::model::node::{Node, ProvisionState, Step};
 
 pub(crate) type Warnings = BTreeMap<Topic, String>;
 
@@ -33,6 +33,8 @@ fn is_ended_by(topic: Topic, node: &Node, change: &NodeChange<'_>) -> bool {
             is_removed
                 || change.step(node).is_some_and(Step::writes_system)
                 || change.completes_deployment(node)
+                // The disk may have been reconnected, and the next order looks again.
+                || matches!(event, Event::ProvisionStateChanged { from: ProvisionState::Active, .. })
         }
         Topic::Handover => is_removed,
         Topic::Boot => matches!(event, Event::DeploymentCleared {}),
