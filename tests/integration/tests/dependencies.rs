@@ -283,6 +283,22 @@ fn core_types_have_methods_only_in_their_own_layer() {
     }
 }
 
+/// `Parts::storage` alone chooses between these rules and those of `machine::legacy`.
+#[test]
+fn rules_for_disks_and_systems_know_no_feature_level() {
+    let folds = Regex::new(r"/(boot_settings|deployment|disks|storage|system)\.rs$").unwrap();
+    let mut files = sources("crates/domain/src/machine/record");
+    files.retain(|(name, _)| folds.is_match(name));
+    assert_eq!(files.len(), 5);
+    files.extend(sources("crates/domain/src/model/survey"));
+    let level = Regex::new(r"FeatureLevel|feature_level|change\.level|legacy").unwrap();
+    for (name, text) in files {
+        for line in text.lines().filter(|it| !it.trim().starts_with("//")) {
+            assert!(!level.is_match(line), "{name} depends on the feature level: {line}");
+        }
+    }
+}
+
 /// The stored `PowerOff` may also be a move between networks, which only `Step::kind` tells.
 #[test]
 fn only_the_step_kinds_match_on_the_stored_power_off() {

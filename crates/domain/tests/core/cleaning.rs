@@ -1,9 +1,10 @@
-//! The site's erase priorities.
+//! The site's erase priorities, and the order of clean steps.
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::cleaning::CleaningPolicy;
-use bessemer_domain::model::node::{FieldChange, PlanKind, ProvisionState};
+use bessemer_domain::model::node::{FieldChange, PlanKind, ProvisionState, Step};
+use bessemer_domain::queries::warnings;
 
 use crate::world::{World, deployment};
 
@@ -39,4 +40,26 @@ fn cleaning_orders_and_omits_steps_by_priority() {
 #[test]
 fn node_erase_devices_overrides_site_policy() {
     assert_eq!(erase_steps(Some(0), Some(0), true), ["erase_devices 10"]);
+}
+
+#[test]
+fn erasure_that_is_listed_before_a_deletion_runs_before_it() {
+    use Step::{DeleteVolumes, EraseDevices, EraseDevicesMetadata};
+    for (listed, expected, is_reordered) in [
+        ([EraseDevices, DeleteVolumes], [EraseDevices, DeleteVolumes], false),
+        ([EraseDevicesMetadata, DeleteVolumes], [EraseDevicesMetadata, DeleteVolumes], false),
+        ([DeleteVolumes, EraseDevices], [DeleteVolumes, EraseDevices], false),
+        ([EraseDevices, EraseDevicesMetadata], [EraseDevicesMetadata, EraseDevices], true),
+    ] {
+        let mut world = World::available().upgraded();
+        world.verb(ProvisionVerb::Manage).unwrap();
+        world.settle();
+        let verb = ProvisionVerb::Clean(listed.to_vec());
+        let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
+        let warnings = warnings::of_order(&world.state, world.node(), &body);
+        assert_eq!(warnings.iter().any(|it| it.contains("in this order")), is_reordered);
+        world.expect(body);
+        let steps = &world.node().plan.as_ref().unwrap().steps;
+        assert_eq!([&steps[1].step, &steps[2].step], expected.each_ref());
+    }
 }

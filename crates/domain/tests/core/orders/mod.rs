@@ -7,6 +7,7 @@ mod holders;
 mod inheritance;
 mod operations;
 mod previewed;
+pub(crate) mod system_disks;
 mod systems;
 mod volumes;
 

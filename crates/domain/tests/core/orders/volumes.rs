@@ -1,5 +1,6 @@
 //! Controller RAID as a step of a deployment.
 
+use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::node::{Disk, StepReport, StepResult, Volumes};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::{Survey, SurveyedDisk};
@@ -8,11 +9,11 @@ use bessemer_domain::queries::disks;
 use super::*;
 use crate::node_record::observe;
 
-fn disk(serial: &str) -> Disk {
+pub(super) fn disk(serial: &str) -> Disk {
     Disk { serial: serial.to_owned(), size_bytes: 8 << 30, ..Disk::default() }
 }
 
-fn survey(world: &mut World, serials: &[&str], is_outdated: bool) {
+pub(super) fn survey(world: &mut World, serials: &[&str], is_outdated: bool) {
     let mut survey = Survey::default();
     survey.disks.extend(serials.iter().map(|it| SurveyedDisk::unexamined(disk(it))));
     survey.is_outdated = is_outdated;
@@ -21,7 +22,12 @@ fn survey(world: &mut World, serials: &[&str], is_outdated: bool) {
 
 /// A rebuild of a system on the disk `SYSTEM`, while its RAID step runs.
 fn in_raid_step(priority: u32, request: DeploymentSpec) -> World {
-    let mut world = World::available().upgraded();
+    in_raid_step_at(FeatureLevel::SUPPORTED, priority, request)
+}
+
+fn in_raid_step_at(level: FeatureLevel, priority: u32, request: DeploymentSpec) -> World {
+    let mut world = World::available();
+    world.expect(CommandBody::RaiseFeatureLevel { to: level });
     order(&mut world, ProvisionVerb::Deploy(Box::new(image("old"))));
     world.begin(Step::WriteImage);
     survey(&mut world, &["SYSTEM", "DATA"], false);
@@ -60,9 +66,18 @@ fn step_after_the_write_keeps_the_volume_of_the_system() {
 }
 
 #[test]
-fn unaffected_disk_stays_known_and_keeps_the_system() {
+fn disk_is_chosen_again_after_a_change_of_volumes() {
+    let mut world = in_raid_step(90, image("new"));
+    complete(&mut world, None);
+    assert_eq!(world.state.root_disk(world.node()), None);
+    let request = disks::root_request(&world.state, world.node());
+    assert_eq!(request.kept().unwrap().disk(), Some(&disk("SYSTEM")));
+}
+
+#[test]
+fn unaffected_disk_stays_known_and_keeps_the_system_at_level_7() {
     for (unaffected, root) in [("SYSTEM", Some(disk("SYSTEM"))), ("DATA", None)] {
-        let mut world = in_raid_step(90, image("new"));
+        let mut world = in_raid_step_at(FeatureLevel::RECORDS_SYSTEMS, 90, image("new"));
         survey(&mut world, &[unaffected], true);
         complete(&mut world, None);
         assert_eq!(world.state.known_disks(world.node()), [disk(unaffected)]);
