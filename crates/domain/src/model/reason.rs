@@ -115,9 +115,9 @@ reasons! {
     /// The agent found other disks than the order's preview has shown.
     DisksChanged = "DISKS_CHANGED",
         "Repeat the `--dry-run`, which now shows the current disks.";
-    /// Cleaning found fewer disks than the machine had, or than its BMC lists. It has erased the others.
+    /// Cleaning found fewer disks than the machine had, or than its BMC lists.
     DisksMissing = "DISKS_MISSING",
-        "Check the disks and the ramdisk's drivers. If a disk was removed, inspect the \
+        "Check the disks and the ramdisk's drivers. If disks were removed or replaced, inspect the \
          node with the agent. If the machine is diskless, set `properties.expected_disks`.";
     /// A disk selected for a software RAID array is not empty.
     DiskInUse = "DISK_IN_USE",
@@ -434,8 +434,8 @@ reasons! {
          retry.";
     /// The disk that holds the system is not available, and no blank disk has replaced it.
     RootDiskChanged = "ROOT_DISK_CHANGED",
-        "Reconnect the disk or replace it with a blank one, and repeat the order. To use another \
-         disk, name it with a root device hint such as `serial`.";
+        "Check the disk. If it was replaced, run `bessemer node rebuild` with `--reset root-disk` \
+         and a `--root-device` hint for the new one.";
     /// The conductor cannot unseal a pull secret or a secret step argument.
     SecretNotOpened = "SECRET_NOT_OPENED",
         "Give the conductor the same `secret_keys_file` as the members. If the key is lost, set \
