@@ -56,27 +56,7 @@ pub fn python_agent_root(state: &State, node: &Node) -> Result<PythonAgentRoot, 
     let kept = request.kept().and_then(Home::disk);
     let is_listed = |it: &&Disk| missing(std::slice::from_ref(it), &listing).is_empty();
     if let Some(home) = kept.filter(|it| request.is_own || is_listed(it)) {
-        // A replacement is recorded without an id.
-        let is_in_place = |it: &&Disk| {
-            !it.by_path.is_empty()
-                && (&it.by_path, it.size_bytes) == (&home.by_path, home.size_bytes)
-        };
-        let listed = listing.iter().find(is_in_place).filter(|_| id_hint(home, &[]).is_none());
-        let home = listed.unwrap_or(home);
-        let fallback = replacement_hints(home, &request.hints, &survey);
-        return Ok(match fallback {
-            Some(hints) if survey.is_outdated => {
-                // The next rebuild needs the same guard, and has no id either.
-                let Disk { name, size_bytes, by_path, .. } = home.clone();
-                let disk = Disk { name, size_bytes, by_path, ..Disk::default() };
-                PythonAgentRoot { disk: (hints != request.hints).then_some(disk), hints, ..root }
-            }
-            fallback => PythonAgentRoot {
-                hints: stable_hints(home, &listing),
-                disk: Some(home.clone()),
-                is_optional: fallback.is_some(),
-            },
-        });
+        return Ok(on_system_disk(home, &request.hints, &survey));
     }
     if state.survey(node.id).is_none() && node.disks().is_empty() {
         return Ok(root);
@@ -119,6 +99,31 @@ pub fn python_agent_root(state: &State, node: &Node) -> Result<PythonAgentRoot, 
         }
     }
     Ok(root)
+}
+
+/// The hints for the system's disk, or for its replacement once the agent has missed it.
+fn on_system_disk(home: &Disk, given: &Hints, survey: &Survey) -> PythonAgentRoot {
+    let listing = survey.plain_disks();
+    // A replacement is recorded without an id.
+    let is_in_place = |it: &&Disk| {
+        !it.by_path.is_empty() && (&it.by_path, it.size_bytes) == (&home.by_path, home.size_bytes)
+    };
+    let listed = listing.iter().find(is_in_place).filter(|_| id_hint(home, &[]).is_none());
+    let home = listed.unwrap_or(home);
+    let fallback = replacement_hints(home, given, survey);
+    match fallback {
+        Some(hints) if survey.is_outdated => {
+            // The next rebuild needs the same guard, and has no id either.
+            let Disk { name, size_bytes, by_path, .. } = home.clone();
+            let disk = Disk { name, size_bytes, by_path, ..Disk::default() };
+            PythonAgentRoot { disk: (hints != *given).then_some(disk), hints, is_optional: false }
+        }
+        fallback => PythonAgentRoot {
+            hints: stable_hints(home, &listing),
+            disk: Some(home.clone()),
+            is_optional: fallback.is_some(),
+        },
+    }
 }
 
 /// The node as ironic-python-agent gets it, with the hints of [`python_agent_root`]. The disks that

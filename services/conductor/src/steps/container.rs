@@ -104,7 +104,7 @@ pub(super) async fn install(
     let task = Task::BootcInstall(Box::pin(install_task(context, job)).await?);
     match agent_task::perform(context, job, resume, task).await? {
         Some(TaskResult::BootcInstall(report)) => {
-            super::root_disk::record_by_name(context, job, &report.device).await?;
+            survey::record_by_name(context, job, &report.device).await?;
             survey::warn_of_boot(context, job, &report.boot_warnings).await?;
             Ok(StepResult::Installed(report_from_proto(report)))
         }

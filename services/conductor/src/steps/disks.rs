@@ -71,7 +71,7 @@ fn wanted(context: &Context, job: &Job, node: &Node, session: &Session) -> Resul
         let waits_for_neighbours = !super::machine::is_simulated(node);
         return Ok(Wanted { waits_for_neighbours, ..Wanted::default() });
     }
-    let count = if survey::erases(node) {
+    let count = if view::erases(node) {
         // The first boot of a diskless machine still waits for a slow disk.
         let has_disk = node.inventory.is_none() || !may_be_diskless(context, node, session);
         DiskPolicy::of(&node.spec)?.expected_disks.unwrap_or_else(|| has_disk.into())

@@ -14,7 +14,7 @@ use bessemer_wire::erasure::medium_from_proto;
 
 use super::context::{Context, bmc, node_of, observe, read};
 use super::job::{Failure, Job};
-use super::{agent_task, boot_agent, read_back, survey, view};
+use super::{agent_task, bmc_media, boot_agent, read_back, survey, view};
 use crate::bmc::storage::media_of;
 
 pub(super) async fn metadata(
@@ -134,7 +134,7 @@ async fn add_listing(
     minimum: Option<Level>,
 ) -> Result<Option<Medium>, Failure> {
     let is_listed = !known.survey.listed.is_empty() && known.survey.source != Source::PythonAgent;
-    if is_listed || !view::has_listing(&*node_of(context, job)?) {
+    if is_listed || !bmc_media::has_listing(&*node_of(context, job)?) {
         return Ok(None);
     }
     let cause = match Box::pin(listing(context, job, minimum)).await {
@@ -164,14 +164,14 @@ async fn listing(
     minimum: Option<Level>,
 ) -> Result<Vec<ListedMedium>, Failure> {
     if job.step != Step::EraseDevices {
-        return view::try_listing(context, job).await;
+        return bmc_media::try_listing(context, job).await;
     }
     let bmc = bmc(context, job)?;
     let read = async { Ok(media_of(&job.retry(|| bmc.storage()).await?)) };
     if minimum.is_some() {
         return read.await;
     }
-    tokio::time::timeout(view::LISTING_TIMEOUT, read).await.map_err(|_| {
+    tokio::time::timeout(bmc_media::LISTING_TIMEOUT, read).await.map_err(|_| {
         let cause =
             job.last_error().unwrap_or_else(|| "the BMC did not list them in time".to_owned());
         Failure::new(Reason::Hardware, cause)

@@ -163,7 +163,7 @@ pub(super) async fn write(
     match written.map_err(|it| python_agent::explain(context, job, it))? {
         Some(TaskResult::WriteImage(report)) => {
             python_agent::record_root(context, job).await?;
-            super::root_disk::record_by_name(context, job, &report.device).await?;
+            survey::record_by_name(context, job, &report.device).await?;
             survey::warn_of_boot(context, job, &report.boot_warnings).await?;
             let node = node_of(context, job)?;
             if deployment_of(context, job)?.image.is_none()

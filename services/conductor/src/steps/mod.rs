@@ -5,6 +5,7 @@
 
 mod agent_task;
 mod before_erase;
+mod bmc_media;
 mod boot_agent;
 mod boot_check;
 mod boot_settings;
@@ -57,6 +58,7 @@ mod update;
 mod vacancy;
 mod verify;
 mod view;
+mod volume_requests;
 mod volumes;
 
 pub(crate) use context::{Context, Settings};

@@ -12,9 +12,9 @@ use bessemer_proto::v1;
 use bessemer_wire::survey::policy_to_proto;
 use serde_json::json;
 
+use super::bmc_media;
 use super::context::{Context, node_of, read};
 use super::job::{Failure, Job};
-use super::view;
 use crate::agent::sessions::Session;
 use crate::bmc::storage::Protected;
 
@@ -70,7 +70,7 @@ pub(super) async fn relist(
     job: &Job,
     survey: &mut Survey,
 ) -> Result<(), Failure> {
-    survey.listed = Box::pin(view::listing(context, job)).await?;
+    survey.listed = Box::pin(bmc_media::listing(context, job)).await?;
     read(context, job, |state, node| {
         state.root_volume(node.id).iter().for_each(|it| it.label(survey))
     })
@@ -136,7 +136,7 @@ pub(super) async fn rules(
     let DiskPolicy { skip, skip_volumes, .. } = &rules.policy;
     let needs_list = skip.iter().any(|it| has_unmatched_id(it, seen));
     let uses_list = !skip_volumes.is_empty() || skip.iter().any(|it| is_unmatched(it, seen));
-    if view::has_listing(&node) && (needs_list || uses_list) {
+    if bmc_media::has_listing(&node) && (needs_list || uses_list) {
         // Without the BMC's answer such an entry matches nothing, which stops the task.
         seen.listed.clear();
         relist(context, job, seen).await.or_else(|it| if needs_list { Err(it) } else { Ok(()) })?;

@@ -5,7 +5,7 @@ use bessemer_domain::model::disks::Hints;
 use bessemer_domain::model::node::{DeployInterface, Disk, Node, PlanKind, Step, StepStatus};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::identity::{id_hint, stable_hints};
-use bessemer_domain::model::survey::{Fate, Home, Place, Source, Survey, Work, Writer, plan};
+use bessemer_domain::model::survey::{Fate, Home, Place, Survey, Work, Writer, plan};
 use bessemer_domain::queries::disks;
 use bessemer_domain::queries::readiness::image::check_size;
 use bessemer_domain::{Reason, State};
@@ -168,23 +168,6 @@ pub(super) async fn find(
     match agent_task::perform(context, &search, false, Task::FindRootDevice(task)).await? {
         Some(TaskResult::RootDevice(report)) => Ok(report),
         other => Err(agent_task::unexpected(job, other.as_ref())),
-    }
-}
-
-/// Records the disk that an agent of version 0.1.0 has written. It reports only the name.
-pub(super) async fn record_by_name(
-    context: &Context,
-    job: &Job,
-    name: &str,
-) -> Result<(), Failure> {
-    let disk = read(context, job, |state, node| {
-        let survey = state.survey(node.id).filter(|it| it.source == Source::Inventory)?;
-        let disk = survey.plain_disks().into_iter().find(|it| it.name == name);
-        disk.filter(|_| state.root_disk(node).is_none())
-    })?;
-    match disk {
-        Some(disk) => observe(context, job, Observation::RootDisk(disk)).await,
-        None => Ok(()),
     }
 }
 

@@ -14,7 +14,7 @@ use bessemer_hardware::{Volume, WantedVolume};
 use super::context::{Context, bmc, observe, read};
 use super::job::{Failure, Job};
 use super::view::{self, Wanted};
-use super::volumes::{create_volumes, hints};
+use super::volume_requests::create_volumes;
 use super::{boot_agent, checkpoint};
 use crate::bmc::storage::{Protected, disk_of, medium_of};
 
@@ -162,4 +162,17 @@ pub(super) async fn forget_if_deleted(context: &Context, job: &Job) -> Result<()
         Some(_) => Ok(()),
         None => observe(context, job, Observation::RootVolume(None)).await,
     }
+}
+
+/// Version 0.3.0 has left such hints on nodes, and has them in its checkpoints.
+pub(super) fn hints(Volume { disk, .. }: &Volume) -> JsonMap {
+    let hint = if disk.wwn.is_empty() {
+        ("size", (disk.size_bytes >> 30).into())
+    } else {
+        (
+            if disk.wwn.starts_with("0x") { "wwn_with_extension" } else { "wwn" },
+            disk.wwn.as_str().into(),
+        )
+    };
+    JsonMap::from_iter([(hint.0.to_owned(), hint.1)])
 }

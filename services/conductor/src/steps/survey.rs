@@ -2,7 +2,7 @@
 
 use bessemer_domain::State;
 use bessemer_domain::model::Topic;
-use bessemer_domain::model::node::{Inventory, Node, Plan, Step};
+use bessemer_domain::model::node::{Inventory, Step};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::{
     DiskRules, Fate, KnownDisks, Source, Survey, SurveyedDisk, Work, plan, uncleaned,
@@ -13,10 +13,6 @@ use super::context::{Context, node_of, observe, read};
 use super::job::{Failure, Job};
 use super::{agent_task, boot_agent, protection, read_back, view};
 use crate::agent::sessions::Session;
-
-pub(super) fn erases(node: &Node) -> bool {
-    node.plan.as_ref().and_then(Plan::last_erasure).is_some()
-}
 
 pub(super) fn runs_in_ramdisk(step: &Step) -> bool {
     step.waits_for_agent() || *step == Step::RunPlaybook
@@ -73,6 +69,23 @@ pub(super) async fn record_for_python_agent(
     })??)
 }
 
+/// Records the disk that an agent of version 0.1.0 has written. It reports only the name.
+pub(super) async fn record_by_name(
+    context: &Context,
+    job: &Job,
+    name: &str,
+) -> Result<(), Failure> {
+    let disk = read(context, job, |state, node| {
+        let survey = state.survey(node.id).filter(|it| it.source == Source::Inventory)?;
+        let disk = survey.plain_disks().into_iter().find(|it| it.name == name);
+        disk.filter(|_| state.root_disk(node).is_none())
+    })?;
+    match disk {
+        Some(disk) => observe(context, job, Observation::RootDisk(disk)).await,
+        None => Ok(()),
+    }
+}
+
 /// Records the disks as a cleaning leaves them.
 pub(super) async fn before_power_off(
     context: &Context,
@@ -92,7 +105,7 @@ pub(super) async fn before_power_off(
     }
     let mut survey = view::refresh(context, job, &session, None).await?.survey;
     match protection::rules(context, job, &session, &mut survey).await {
-        Ok(rules) if erases(&node) => warn_of_uncleaned(context, job, &survey, &rules).await,
+        Ok(rules) if view::erases(&node) => warn_of_uncleaned(context, job, &survey, &rules).await,
         Ok(_) | Err(_) => Ok(()),
     }
 }

@@ -3,26 +3,22 @@
 use std::time::Duration;
 
 use bessemer_domain::model::disks::Hints;
-use bessemer_domain::model::node::{Disk, DiskPolicy, HardwareType, Inventory, Node, Step};
+use bessemer_domain::model::node::{Disk, DiskPolicy, Inventory, Node, Plan, Step};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::identity::missing;
-use bessemer_domain::model::survey::{
-    Assignment, KnownDisks, ListedMedium, Shortfall, Source, Survey,
-};
+use bessemer_domain::model::survey::{Assignment, KnownDisks, Shortfall, Source, Survey};
 use bessemer_domain::queries::disks;
-use bessemer_domain::{FeatureLevel, Reason, State};
-use bessemer_hardware::StorageListing;
+use bessemer_domain::{FeatureLevel, State};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{SurveyDisksTask, WaitForDisksTask};
 use bessemer_wire::inventory::disk_to_proto;
 use bessemer_wire::survey::survey_from_proto;
 
-use super::context::{Context, bmc, node_of, observe, read};
-use super::job::{AttemptError, Failure, Job};
-use super::{agent_task, machine};
+use super::context::{Context, node_of, observe, read};
+use super::job::{Failure, Job};
+use super::{agent_task, bmc_media, machine};
 use crate::agent::sessions::{Session, recordable_inventory};
-use crate::bmc::storage::media_of;
 
 /// The default timeout for disks to appear after the agent has started. Controllers that spin up
 /// disks one by one take half of it.
@@ -30,9 +26,6 @@ const APPEAR_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The timeout for a simulated machine, whose disks are files.
 const SIMULATED_APPEAR_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The timeout for the BMC's list, where the work can do without it.
-pub(super) const LISTING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the agent waits for before it reports.
 #[derive(Default)]
@@ -51,37 +44,8 @@ pub(super) struct Found {
     pub(super) survey: Survey,
 }
 
-pub(super) fn has_listing(node: &Node) -> bool {
-    node.spec.hardware_type().is_some_and(HardwareType::is_redfish)
-}
-
-/// The BMC's list, by one attempt: some BMCs always answer with a server error.
-pub(super) async fn try_listing(
-    context: &Context,
-    job: &Job,
-) -> Result<Vec<ListedMedium>, Failure> {
-    if !has_listing(&*node_of(context, job)?) {
-        return Ok(Vec::new());
-    }
-    let cause = match tokio::time::timeout(LISTING_TIMEOUT, bmc(context, job)?.storage()).await {
-        Ok(Ok(listing)) => return Ok(media_of(&listing)),
-        Ok(Err(error)) => AttemptError::from(error).into_message(),
-        Err(_) => "the BMC did not list them in time".to_owned(),
-    };
-    Err(Failure::new(Reason::Hardware, cause))
-}
-
-/// The BMC's list, for work that depends on it. If the BMC withholds a part, it has only the RAID
-/// controllers that can be read.
-pub(super) async fn listing(context: &Context, job: &Job) -> Result<Vec<ListedMedium>, Failure> {
-    let bmc = bmc(context, job)?;
-    if let Ok(listing) = job.retry(|| bmc.storage()).await {
-        return Ok(media_of(&listing));
-    }
-    let mut listing = StorageListing::default();
-    listing.volumes = job.retry(|| bmc.volumes()).await?;
-    listing.drives = job.retry(|| bmc.drives()).await?;
-    Ok(media_of(&listing))
+pub(super) fn erases(node: &Node) -> bool {
+    node.plan.as_ref().and_then(Plan::last_erasure).is_some()
 }
 
 /// Asks the agent for its disks.
@@ -138,9 +102,9 @@ pub(super) async fn take(
     let node = node_of(context, job)?;
     let earlier = read(context, job, disks::known)?;
     let is_inspection = job.step == Step::PrepareInspection;
-    let list = async || Box::pin(try_listing(context, job)).await.unwrap_or_default();
+    let list = async || Box::pin(bmc_media::try_listing(context, job)).await.unwrap_or_default();
     // A list takes a request for each drive. Other work keeps it while the devices are the same.
-    let needs_list = is_inspection || (wanted.is_some() && super::survey::erases(&node));
+    let needs_list = is_inspection || (wanted.is_some() && erases(&node));
     let fresh = async { if needs_list { Some(list().await) } else { None } };
     let (found, fresh) = tokio::join!(ask(context, job, session, wanted), fresh);
     let mut found = found?;
@@ -218,8 +182,7 @@ pub(super) async fn record(
     // During a rolling upgrade, a conductor of version 0.3.0 fails a cleaning for any listed disk.
     if context.cluster.replica.look(State::feature_level) < FeatureLevel::COUNTS_DISKS {
         let is_accepted = job.step == Step::PrepareInspection
-            || (job.step == Step::TearDownCleaning
-                && super::survey::erases(&*node_of(context, job)?));
+            || (job.step == Step::TearDownCleaning && erases(&*node_of(context, job)?));
         missing.retain(|_| !is_accepted);
         survey.listed.clear();
         survey.accept();

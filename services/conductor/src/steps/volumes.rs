@@ -6,15 +6,14 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::progress::Checkpoint;
 use bessemer_domain::queries::disks;
-use bessemer_hardware::{StagedTask, Volume, WantedVolume};
+use bessemer_hardware::{Volume, WantedVolume};
 use serde_json::json;
 
 use super::context::{Context, bmc, node_of};
-use super::job::{AttemptError, Failure, Job};
+use super::job::{Failure, Job};
 use super::view::{self, Wanted};
-use super::{boot_agent, checkpoint, protection, read_back, restart, root_volume, survey};
-use crate::bmc::identity::BmcError;
-use crate::bmc::storage::Protected;
+use super::volume_requests::{create_volumes, in_rounds};
+use super::{boot_agent, checkpoint, protection, read_back, root_volume, survey};
 
 pub(super) async fn delete(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     configure(context, job, true, &[]).await
@@ -99,30 +98,6 @@ async fn configure(
     }))
 }
 
-/// Returns the volumes, and the result of [`in_rounds`].
-pub(super) async fn create_volumes(
-    context: &Context,
-    job: &Job,
-    name: &str,
-    wanted: &[WantedVolume],
-    keep: &Protected,
-) -> Result<(Vec<Volume>, bool), Failure> {
-    let bmc = bmc(context, job)?;
-    let left = || async {
-        let found = bmc.match_volumes(wanted).await?.into_iter().enumerate();
-        let absent = found.filter(|it| it.1.is_none());
-        Ok(absent.map(|it| format!("logical_disks[{}] does not exist", it.0)).collect())
-    };
-    let send = || bmc.create_volumes(wanted, keep);
-    let needs_restart = Box::pin(in_rounds(context, job, name, send, left)).await?;
-    let missing =
-        || AttemptError::Transient("the controller does not show all new volumes yet".to_owned());
-    let all = || async {
-        bmc.match_volumes(wanted).await?.into_iter().collect::<Option<_>>().ok_or_else(missing)
-    };
-    Ok((job.retry(all).await?, needs_restart))
-}
-
 /// Lets the agent see the new volumes, if a later step needs it to.
 async fn follow_change(context: &Context, job: &Job, needs_restart: bool) -> Result<(), Failure> {
     if !agent_works_later(context, job)? {
@@ -191,52 +166,9 @@ async fn delete_unprotected(
 
 /// Two JSON values for each volume: its root device hints, and its properties.
 fn describe(volumes: &[Volume]) -> Vec<String> {
-    let values = volumes.iter().flat_map(|it| [json!(hints(it)), json!(recorded(it.clone()))]);
+    let values =
+        volumes.iter().flat_map(|it| [json!(root_volume::hints(it)), json!(recorded(it.clone()))]);
     values.map(|value| value.to_string()).collect()
-}
-
-/// Sends a request until no change is `left`, with a restart whenever the controller stages one.
-/// Returns whether the last request was applied without a restart.
-async fn in_rounds<S, L>(
-    context: &Context,
-    job: &Job,
-    name: &str,
-    send: impl Fn() -> S,
-    left: impl Fn() -> L,
-) -> Result<bool, Failure>
-where
-    S: Future<Output = Result<Vec<StagedTask>, BmcError>>,
-    L: Future<Output = Result<Vec<String>, AttemptError>>,
-{
-    let mut open =
-        checkpoint::remember(context, job, &format!("{name}_open"), job.retry(&left)).await?;
-    if !open.is_empty() {
-        checkpoint::mark(context, job, Checkpoint::CHANGES_VOLUMES).await?;
-    }
-    // Each change may need one restart to prepare it, and one to apply it.
-    for round in 0..=2 * open.len() {
-        let staged =
-            checkpoint::staged(context, job, &format!("{name}_sent_{round}"), job.retry(&send))
-                .await?;
-        let changes = staged.iter().filter(|task| !task.is_preparation()).count();
-        let expected = if staged.is_empty() { 0 } else { open.len().saturating_sub(changes) };
-        let applied = Box::pin(async {
-            if !staged.is_empty() {
-                restart::and_wait(context, job, &staged).await?;
-            }
-            read_back::until_applied(context, job, || async {
-                Ok(left().await?.into_iter().nth_back(expected))
-            })
-            .await?;
-            job.retry(&left).await
-        });
-        open =
-            checkpoint::remember(context, job, &format!("{name}_applied_{round}"), applied).await?;
-        if open.is_empty() {
-            return Ok(staged.is_empty());
-        }
-    }
-    Err(Failure::new(Reason::NotApplied, format!("after several restarts, {}", open.join("; "))))
 }
 
 /// Whether a later step has the agent work on disks. Its kernel need not notice new volumes without
@@ -270,19 +202,6 @@ fn wanted(request: &VolumeRequest) -> WantedVolume {
         protocol: request.interface_type.clone(),
         shares_drives: request.share_physical_disks == Some(true),
     }
-}
-
-/// Version 0.3.0 has left such hints on nodes, and has them in its checkpoints.
-pub(super) fn hints(Volume { disk, .. }: &Volume) -> JsonMap {
-    let hint = if disk.wwn.is_empty() {
-        ("size", (disk.size_bytes >> 30).into())
-    } else {
-        (
-            if disk.wwn.starts_with("0x") { "wwn_with_extension" } else { "wwn" },
-            disk.wwn.as_str().into(),
-        )
-    };
-    JsonMap::from_iter([(hint.0.to_owned(), hint.1)])
 }
 
 fn recorded(volume: Volume) -> RaidVolume {

@@ -70,7 +70,7 @@ impl Hash for Record {
         for disks in [&survey.plain_disks(), missing, &blank].into_iter().chain(erased) {
             let mut keys: Vec<_> = disks.iter().map(key).collect();
             keys.sort();
-            keys.hash(hasher);
+            Hash::hash(&keys, hasher);
         }
         for it in &survey.listed {
             (&it.disk.name, &it.disk.serial, &it.disk.wwn, it.disk.size_bytes).hash(hasher);

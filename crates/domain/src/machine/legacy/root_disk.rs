@@ -20,7 +20,7 @@ pub(super) fn kept(
             && it.spec.root_device == deployment.spec.root_device
     });
     let Some((disk, old)) = system_disk(system, state, node) else { return Ok(None) };
-    terms.kept_disk(disk, basis.unwrap_or(old), deployment)
+    kept_disk(terms, disk, basis.unwrap_or(old), deployment)
 }
 
 /// The disk that holds the node's system, and the deployment that put it there. From level 7, the
@@ -53,32 +53,30 @@ pub(super) fn system_disk<'a>(
     }
 }
 
-impl Terms {
-    /// The disk that holds the system of `old`, unless `new` asks for another.
-    fn kept_disk(
-        &self,
-        disk: Disk,
-        old: &Deployment,
-        new: &Deployment,
-    ) -> Result<Option<Disk>, Invalid> {
-        if !self.keeps(Part::RootDisk) {
-            return Ok(None);
-        }
-        let hints = &new.spec.root_device;
-        if hints.is_empty() || *hints == old.spec.root_device {
-            return Ok(Some(disk));
-        }
-        let hints = DiskHints::parse("root_device", hints)?;
-        if !new.hinted_by_node {
-            return Ok((hints.selects(&disk) && !hints.name_one_disk()).then_some(disk));
-        }
-        if hints.selects(&disk) {
-            return Ok(Some(disk));
-        }
-        let reason = format!(
-            "has changed, and does not match the disk that holds the system, {disk}; give root device \
-         hints with the request, or move the system with --reset root-disk"
-        );
-        Err(Invalid::new("properties.root_device", "", reason))
+/// The disk that holds the system of `old`, unless `new` asks for another.
+fn kept_disk(
+    terms: &Terms,
+    disk: Disk,
+    old: &Deployment,
+    new: &Deployment,
+) -> Result<Option<Disk>, Invalid> {
+    if !terms.keeps(Part::RootDisk) {
+        return Ok(None);
     }
+    let hints = &new.spec.root_device;
+    if hints.is_empty() || *hints == old.spec.root_device {
+        return Ok(Some(disk));
+    }
+    let hints = DiskHints::parse("root_device", hints)?;
+    if !new.hinted_by_node {
+        return Ok((hints.selects(&disk) && !hints.name_one_disk()).then_some(disk));
+    }
+    if hints.selects(&disk) {
+        return Ok(Some(disk));
+    }
+    let reason = format!(
+        "has changed, and does not match the disk that holds the system, {disk}; give root device \
+         hints with the request, or move the system with --reset root-disk"
+    );
+    Err(Invalid::new("properties.root_device", "", reason))
 }

@@ -174,8 +174,8 @@ async fn raid_is_applied_in_a_deployment_and_protected_volumes_are_kept() {
         .await;
     assert!(machine.node("show", "").await.contains("RAID.1 system: RAID 1"));
     let history = machine.node("history", "-o json").await;
-    let since_write = history.rsplit_once("root_disk_chosen").expect(&history).1;
-    assert!(since_write.contains("disks_surveyed"), "the next cleaning must expect the volume");
+    let since_change = history.split_once("root_volume_changed").expect(&history).1;
+    assert!(since_change.contains("disks_surveyed"), "the next cleaning must expect the volume");
     machine.node("undeploy", "--wait").await;
     machine.node("manage", "--wait").await;
 
