@@ -122,6 +122,8 @@ impl RootVolume {
         let drives = view.media.iter().filter(|it| !it.1.is_by_id && !it.0.is_volume());
         let drives = drives.filter(|it| !it.1.is_hidden && !self.volume.is_on(it.0));
         let unlisted = view.unlisted.iter().map(|it| &earlier.disks[*it].disk);
+        // No boot could show that a device without an id or a position is still the same one.
+        let unlisted = unlisted.filter(|it| id_hint(it, &[]).is_some() || !it.by_path.is_empty());
         let mut all = others.iter().chain(unlisted).chain(drives.map(|it| &it.0.disk));
         self.volume.disk.wwn.is_empty() && all.any(|it| has_similar_size(it, &self.volume.disk))
     }
