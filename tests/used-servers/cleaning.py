@@ -119,10 +119,10 @@ def forgotten_media(server: Server) -> None:
 
 
 def changing_disks(server: Server) -> None:
-    """A disk that appears after a cleaning is reported, and one that is missing fails the next."""
+    """A disk that appears after a cleaning is reported, and without it the next erases the rest and fails."""
     server.start()
     server.add("virtio-scsi-pci,id=controller")
-    server.add_disk("ROOT", device="scsi-hd,bus=controller.0")
+    root = server.add_disk("ROOT", device="scsi-hd,bus=controller.0")
     late = server.add_disk("LATE", 9 * GIB, device="").install("old")
     server.enroll(disk_wait_seconds=5)
     server.order("provide")
@@ -133,11 +133,16 @@ def changing_disks(server: Server) -> None:
     server.expect_system("new")
     server.expect_warning("did not erase", "serial LATE")
 
-    # A new disk of the same size must not hide that the other is gone.
-    spare = server.add_disk("SPARE", 9 * GIB).write(MARKER)
-    server.fail("undeploy", saying=["serial LATE", "expected_disks"])
+    # The hot-plugged disk is absent from the next boot.
+    server.fail("undeploy", saying=["found 1 of 2", "serial LATE", "expected_disks"])
+    reason = server.status().get("failure_reason")
+    check(reason == "DISKS_MISSING", f"the cleaning has failed with {reason}")
+    server.expect_report(erased=["ROOT"], failed=["LATE"])
+    expect_blank(root)
+    check(not root.holds(announcement("new")), "the present disk still has its system")
     check(late.holds(announcement("old")), "the unplugged disk has lost its system")
 
+    spare = server.add_disk("SPARE", 9 * GIB).write(MARKER)
     server.disks["LATE"] += ["-device", device]
     server.cluster.rest("DELETE", f"/v1/nodes/{NODE}/maintenance")
     server.order("manage")

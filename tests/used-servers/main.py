@@ -14,6 +14,7 @@ SCENARIOS = [
     cleaning.forgotten_media,
     cleaning.changing_disks,
     rebuilding.moved_disks,
+    rebuilding.swapped_disks,
     booting.boot_order,
     booting.full_nvram,
     booting.ipmi_and_iscsi,

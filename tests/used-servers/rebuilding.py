@@ -1,5 +1,6 @@
 """Scenarios in which a rebuild must leave other data, and the way back, intact."""
 
+from cleaning import MARKER, expect_blank
 from disks import GIB, announcement
 from server import NODE, Server, Unchanged
 from testbed.checks import check
@@ -42,3 +43,34 @@ def moved_disks(server: Server) -> None:
     server.expect_system("fifth")
     check(replacement.holds(announcement("fifth")), "the new disk has no system")
     kept.check()
+
+
+def swapped_disks(server: Server) -> None:
+    """A plain rebuild takes a blank replacement, and a cleaning names the disks that have left."""
+    server.start()
+    server.add("virtio-scsi-pci,id=controller")
+    root_bay, data_bay = "scsi-hd,bus=controller.0,scsi-id=0", "scsi-hd,bus=controller.0,scsi-id=1"
+    root = server.add_disk("ROOT1", device=root_bay)
+    data = server.add_disk("DATA1", device=data_bay)
+    server.enroll(disk_wait_seconds=5)
+    # Equal blank disks need no hint.
+    server.order("deploy", "--provide", server.image("new"))
+    server.expect_system("new")
+    check(root.holds(announcement("new")), "the first disk has no system")
+    kept = Unchanged(data.partition())
+
+    # Ironic's rule would now take the data disk, which is smaller.
+    del server.disks["ROOT1"]
+    root = server.add_disk("ROOT2", 16 * GIB, root_bay)
+    server.order("rebuild")
+    server.expect_system("new")
+    check(root.holds(announcement("new")), "the replacement has no system")
+    kept.check()
+
+    del server.disks["DATA1"]
+    data = server.add_disk("DATA2", device=data_bay).write(MARKER)
+    server.order("undeploy")
+    server.expect_report(erased=["ROOT2", "DATA2"], skipped=["ROOT1", "DATA1"])
+    server.expect_warning("unerased", "serial ROOT1", "serial DATA1")
+    expect_blank(root, data)
+    check(not root.holds(announcement("new")), "the replacement still has its system")
