@@ -13,7 +13,7 @@ use crate::model::node::{
     check_service_steps,
 };
 use crate::model::order::Terms;
-use crate::model::{FeatureLevel, Invalid, Rejection, Topic};
+use crate::model::{FeatureLevel, Invalid, Rejection};
 
 pub(super) fn decide(
     state: &State,
@@ -530,7 +530,7 @@ fn inherited(
 /// Returns to the previous deployment. One that was stopped is booted, as after a service.
 fn revert(state: &State, command: &Command, node: &Node) -> Decision {
     use ProvisionState::{Active, Servicing};
-    if let Some(finding) = state.warnings(node.id).get(&Topic::SystemDisk) {
+    if let Some(finding) = state.lost_system(node) {
         let reason = format!("has no system to return to: {finding}");
         return Err(Invalid::new("node", &node.label(), reason).into());
     }

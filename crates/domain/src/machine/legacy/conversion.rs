@@ -8,8 +8,8 @@ use crate::machine::record::deployment::DeploymentParts;
 use crate::machine::record::disks::Disks;
 use crate::machine::record::system::{Installed, Origin, System};
 use crate::machine::record::{Storage, StorageRecord};
-use crate::model::Topic;
-use crate::model::node::{Deployment, DiskPolicy, Node};
+use crate::model::Reason;
+use crate::model::node::{Deployment, Disk, DiskPolicy, Node};
 use crate::model::survey::{Home, Place, Writer};
 
 /// `state` is still at the old level.
@@ -25,12 +25,12 @@ pub(crate) fn convert(state: &State, node: &Node) -> Storage {
     Storage { disks: disks(old, state, node), system, deployment }
 }
 
-/// The warning that stops `abort`, for an order that has not found the disk of the system that it
-/// has stopped.
-pub(crate) fn lost_system(new: &Storage) -> Option<(Topic, String)> {
-    let own = new.stopped_deployment().and_then(|_| new.system.home()?.disk()?.id_hint())?;
-    let disk = new.disks.missing.iter().find(|it| it.id_hint().as_ref() == Some(&own))?;
-    Some((Topic::SystemDisk, format!("the agent did not find the system's disk {disk}")))
+/// The system's disk, if a rebuild has failed for lack of it. The earlier levels left no warning.
+pub(crate) fn lost_disk<'a>(state: &'a State, node: &Node) -> Option<&'a Disk> {
+    state.failure_reason(node.id).filter(|it| *it == Reason::RootDiskChanged.as_str())?;
+    let new = &state.parts(node.id).current;
+    let own = new.system.home()?.disk()?.id_hint()?;
+    new.disks.missing.iter().find(|it| it.id_hint().as_ref() == Some(&own))
 }
 
 fn disks(old: &Old, state: &State, node: &Node) -> Disks {

@@ -10,7 +10,7 @@ mod interruption;
 mod root_disk;
 mod system;
 
-pub(crate) use self::conversion::{convert, lost_system};
+pub(crate) use self::conversion::{convert, lost_disk};
 pub(crate) use self::disks::Disks;
 pub(crate) use self::interruption::Interruption;
 pub(crate) use self::system::{Previous, Replaced, System};

@@ -142,7 +142,6 @@ impl NodeRecord {
             let parts = Arc::make_mut(self.parts.get_or_insert_default());
             parts.released_view.take();
             parts.legacy = legacy::Storage::default();
-            parts.warnings.extend(legacy::lost_system(&storage));
             parts.current = storage;
         }
     }

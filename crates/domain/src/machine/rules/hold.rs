@@ -24,7 +24,7 @@ impl State {
     /// Whether `adopt` may replace the node's deployment, which the machine may no longer have.
     pub(crate) fn can_adopt_again(&self, node: &Node) -> bool {
         // Only the operator knows that the system's disk is back.
-        let lacked_disk = self.has_failed_before_writing(node) && !self.can_revert(node);
+        let lacked_disk = self.has_failed_before_writing(node) && self.lost_system(node).is_some();
         lacked_disk
             || (self.storage(node.id).is_from_backup() && !node.provision.state.is_transient())
     }

@@ -47,6 +47,15 @@ impl State {
             && !self.warnings(node.id).contains_key(&Topic::SystemDisk)
     }
 
+    /// The finding for which `abort` does not return to the system.
+    pub(crate) fn lost_system(&self, node: &Node) -> Option<String> {
+        let warning = self.warnings(node.id).get(&Topic::SystemDisk).cloned();
+        warning.or_else(|| {
+            let disk = legacy::lost_disk(self, node)?;
+            Some(format!("its disk {disk} is gone; rebuild the node, or reconnect it and `adopt`"))
+        })
+    }
+
     /// Whether a rebuild or an undeployment has failed, and has left the previous system as it was.
     #[must_use]
     pub fn has_failed_before_writing(&self, node: &Node) -> bool {
