@@ -80,7 +80,7 @@ ACTIONS = {
     "restore": Action(administration.restore),
     "swap-bmcs": _event(events.swap_bmcs),
     "replace-board": _event(events.replace_board, NODE),
-    "replace-disk": _event(events.replace_disk, DISK),
+    "replace-disk": _event(events.replace_disk, DISK | {"by": ["", "blank"]}),
     "add-disk": _event(events.add_disk, NODE),
     "reorder-disks": _event(events.reorder_disks, NODE),
     "press-button": _event(events.press_button, NODE),

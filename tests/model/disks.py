@@ -53,6 +53,12 @@ class Disk:
             file.write(f"user data on {self.serial}".encode())
         self._seen = self._checksums()
 
+    def clear(self) -> None:
+        """Makes it a new, blank disk."""
+        os.truncate(self.path, 0)
+        os.truncate(self.path, self.size)
+        self._seen = {}
+
     def write(self, offset: int, data: bytes) -> None:
         with self.path.open("r+b") as file:
             os.pwrite(file.fileno(), data, offset)

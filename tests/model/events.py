@@ -8,7 +8,7 @@ from dataclasses import replace
 from . import power_sync
 from .disks import GIB, MIB
 from .machine import Machine, Running
-from .oracle import choose_root
+from .oracle import expect_roots
 from .ports import SERVICE_VLANS
 from .services import IDLE_SECONDS
 from .steps import Step
@@ -33,7 +33,8 @@ def replace_disk(world: World, step: Step) -> None:
     with _repair(world, step) as machine:
         role = step["disk"] or "small"
         machine.install_disk(role, machine.disks[role].size)
-        machine.has_lost_disk = True
+        if step["by"] == "blank":
+            machine.disks[role].clear()
 
 
 def add_disk(world: World, step: Step) -> None:
@@ -139,6 +140,6 @@ def _repair(world: World, step: Step) -> Iterator[Machine]:
     machine.has_changed_disks |= "disk" in step.action
     for order in orders:
         order.must_succeed = False
-        if order.hint is not None and order.writes and order.writes.roots is not None:
-            roots = order.writes.roots | choose_root(machine, order.node, order.hint)
-            order.writes = replace(order.writes, roots=roots)
+        if order.writes and order.writes.roots is not None:
+            roots = expect_roots(machine, order.node, order.verb, order.hint, order.writes.roots) or frozenset()
+            order.writes = replace(order.writes, roots=order.writes.roots | roots)

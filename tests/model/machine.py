@@ -111,8 +111,6 @@ class Machine(System):
         for role, size in DISK_SIZES.items():
             self.install_disk(role, size)
         self.has_changed_disks = False
-        # Whether a disk was replaced since the last inspection. Cleaning stops for such a disk.
-        self.has_lost_disk = False
         if self._services:
             cluster.callback(self.power_off)
 

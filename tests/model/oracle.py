@@ -45,6 +45,14 @@ class Deployment:
     source: Source | None = None
 
 
+class SystemDisk(NamedTuple):
+    """The disk that a deployment has written, and its root device hint."""
+
+    serial: str
+    size: int
+    hint: dict[str, str]
+
+
 @dataclass
 class Node:
     """What users have told the cluster about a node. A restore takes it back in time."""
@@ -54,6 +62,8 @@ class Node:
     board: Board
     protected_disk: str
     deployment: Deployment | None = None
+    # Known from a write until an erasure, even if the disk has left the machine.
+    system_disk: SystemDisk | None = field(default=None, compare=False)
     # The deployment before a failed rebuild that left the disks alone.
     earlier: Deployment | None = None
     # Whether that rebuild certainly failed before it touched the machine.
@@ -134,17 +144,63 @@ def serials(machine: Machine) -> set[str]:
     return {disk.serial for disk in machine.disks.values()}
 
 
+def system_disk_after(machine: Machine, order: Order) -> SystemDisk | None:
+    """Returns the disk on which an order that has changed disks has left a system."""
+    last = order.node.system_disk
+    hint = last.hint if last and order.hint is None else order.hint or {}
+    written = (disk for disk in machine.disks.values() if disk.serial in order.written and disk.is_bootable())
+    return next((SystemDisk(disk.serial, disk.size, hint) for disk in written), None)
+
+
+def expect_roots(
+    machine: Machine, node: Node, verb: str, hint: dict[str, str] | None, last: frozenset[str] | None
+) -> frozenset[str] | None:
+    """Returns the acceptable root disks of a request. `last` are those of the deployment that it replaces."""
+    if hint is None:
+        return keep_root(machine, node, node.system_disk) if last and node.system_disk else last
+    if verb == "rebuild" and not hint and last:
+        return choose_root_again(machine, node, last)
+    return choose_root(machine, node, hint)
+
+
+def keep_root(machine: Machine, node: Node, system: SystemDisk) -> frozenset[str]:
+    """Returns the system's disk or, if that is gone or protected, a blank one that its hint allows.
+
+    A disk of the same size comes first, and then the smallest.
+    """
+    if system.serial in serials(machine) - {node.protected_disk}:
+        return frozenset([system.serial])
+    blank = [disk for disk in _matching(machine, node, system.hint) if not disk.is_bootable()]
+    if machine.equipment.has_python_agent:
+        # It reports no contents, so only the size shows a replacement.
+        blank = [disk for disk in blank if disk.size == system.size]
+    # A disk that can boot and fits better may be a copy of one that is gone.
+    is_gone = system.serial not in serials(machine)
+    used = [disk.size for disk in _matching(machine, node, system.hint) if is_gone and disk.is_bootable()]
+    blank = [
+        disk
+        for disk in blank
+        if disk.size == system.size or not any(it == system.size if system.hint else it < disk.size for it in used)
+    ]
+    blank.sort(key=lambda disk: (disk.size != system.size, disk.size))
+    return frozenset(disk.serial for disk in blank[:1])
+
+
+def _matching(machine: Machine, node: Node, hint: dict[str, str]) -> list[Disk]:
+    return [
+        disk
+        for index, disk in enumerate(machine.disks.values())
+        if disk.serial != node.protected_disk
+        and hint.items() <= {"serial": disk.serial, "name": str(machine.slot(index))}.items()
+    ]
+
+
 def choose_root(machine: Machine, node: Node, hint: dict[str, str]) -> frozenset[str]:
     """Returns the smallest unprotected disk that matches the hint, if there is one.
 
     ironic-python-agent may instead get the smallest of those that the last inspection has found.
     """
-    matches = [
-        (disk.size, disk.serial)
-        for index, disk in enumerate(machine.disks.values())
-        if disk.serial != node.protected_disk
-        and hint.items() <= {"serial": disk.serial, "name": str(machine.slot(index))}.items()
-    ]
+    matches = [(disk.size, disk.serial) for disk in _matching(machine, node, hint)]
     inspected = [match for match in matches if match[1] in node.inspected and machine.equipment.has_python_agent]
     return frozenset(serial for _, serial in sorted(matches)[:1] + sorted(inspected)[:1])
 

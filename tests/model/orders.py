@@ -10,8 +10,7 @@ from .oracle import (
     Order,
     Rule,
     Violation,
-    choose_root,
-    choose_root_again,
+    expect_roots,
     is_stopped_by_hold,
     serials,
 )
@@ -192,15 +191,13 @@ def expect(world: World, name: str, node: Node, request: Request, state: str = "
         intact = node.earlier if request.image and name == "rebuild" else None
         last = intact or node.deployment or Deployment()
         builds = request.builds if request.image else last.builds
-        roots = last.roots if request.hint is None else choose_root(machine, node, request.hint)
-        if name == "rebuild" and request.hint == {} and last.roots:
-            roots = choose_root_again(machine, node, last.roots)
+        roots = expect_roots(machine, node, name, request.hint, last.roots)
         drives = last.drives if request.drive is None else frozenset([request.drive])
         source = request.source if request.image else last.source
         order.writes, order.hint = Deployment(builds, roots, drives, source), request.hint
         order.must_succeed &= bool(builds and roots and roots <= serials(machine) - {node.protected_disk})
-        # A hint may be checked against the last inventory.
-        order.must_succeed &= not (request.hint and machine.has_changed_disks)
+        # For ironic-python-agent, a hint may be checked against the last inventory.
+        order.must_succeed &= not (request.hint and machine.has_changed_disks and world.equipment.has_python_agent)
     if order.writes or verb.erases:
         order.must_succeed &= node.protected_disk in serials(machine)
     order.must_succeed &= not order.is_void and not (order.follows_origin and world.origin.is_missing)

@@ -22,8 +22,7 @@ def conclude(order: Order, status: Status, machine: Machine, origin: Origin, num
         machine.is_in_use = False
     if order.written:
         node.earlier = None
-    if machine.has_lost_disk and not has_succeeded and "cleaning did not find" in status.error:
-        order.must_succeed = False
+        node.system_disk = oracle.system_disk_after(machine, order)
     if has_succeeded:
         _check_success(order, machine, numbers)
     elif order.must_succeed:
@@ -50,9 +49,10 @@ def _check_success(order: Order, machine: Machine, numbers: Iterator[int]) -> No
     if verb in ("deploy", "rebuild", "undeploy", "adopt"):
         node.occupant, node.earlier, node.unadopted = next(numbers), None, None
         node.deployment = Deployment(source=order.source) if verb == "adopt" else None
+    if verb == "adopt" or (order.may_erase and not order.writes):
+        node.system_disk = None
     if verb == "inspect":
         node.inspected = frozenset(oracle.serials(machine))
-        machine.has_lost_disk = False
     if verb in ("deploy", "rebuild") and node.vlans and not node.needs_vlan:
         node.served = node.project
     if verb in ("deploy", "rebuild") and order.writes:
