@@ -90,7 +90,7 @@ pub struct StorageListing {
     pub conditions: Vec<(String, String, Condition)>,
 }
 
-/// What decides whether an operating system can see a drive or a volume.
+/// A state that decides whether an operating system can see a drive or a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Condition {

@@ -25,7 +25,7 @@ pub fn last_survey<'a>(state: &'a State, node: &Node) -> Cow<'a, Survey> {
     state.survey(node.id).map_or_else(|| Cow::Owned(from_inventory()), Cow::Borrowed)
 }
 
-/// What agents have seen of the node's disks.
+/// The node's disks, as agents have seen them.
 #[must_use]
 pub fn known(state: &State, node: &Node) -> KnownDisks {
     let disks = &state.current_storage(node).disks;
@@ -39,7 +39,7 @@ pub fn known(state: &State, node: &Node) -> KnownDisks {
     }
 }
 
-/// What is known once the running step has taken this survey.
+/// The known disks once the running step has taken this survey.
 #[must_use]
 pub fn known_after(state: &State, node: &Node, mut survey: Survey) -> KnownDisks {
     state.root_volume(node.id).iter().for_each(|it| it.label(&mut survey));

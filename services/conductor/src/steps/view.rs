@@ -27,7 +27,7 @@ const APPEAR_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for a simulated machine, whose disks are files.
 const SIMULATED_APPEAR_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What the agent waits for before it reports.
+/// The devices that the agent waits for before it reports.
 #[derive(Default)]
 pub(super) struct Wanted {
     pub(super) count: u32,

@@ -19,7 +19,7 @@ pub(super) struct Oracle<'a> {
     pub(super) machine: &'a Machine,
 }
 
-/// What a cleaning has told the operator.
+/// A cleaning's result, as the operator sees it.
 pub(super) struct Cleaning {
     pub(super) has_succeeded: bool,
     pub(super) has_consent: bool,

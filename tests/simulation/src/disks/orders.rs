@@ -35,7 +35,7 @@ pub enum Rule {
     CheckDiskBeforeAbort,
 }
 
-/// What the node remembers.
+/// The node's record of its disks.
 #[derive(Debug, Clone)]
 pub(super) struct Record {
     known: KnownDisks,

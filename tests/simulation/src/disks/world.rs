@@ -4,7 +4,7 @@
 pub(super) const SMALL: u8 = 8;
 pub(super) const LARGE: u8 = 16;
 
-/// What stays the same during one search.
+/// The fixed configuration of one search.
 #[derive(Debug, Clone, Copy)]
 pub struct World {
     pub name: &'static str,
@@ -27,7 +27,7 @@ pub(super) enum Bmc {
     NoList,
     WithWwns,
     WithoutWwns,
-    /// It lists only the controller, and gives no WWNs.
+    /// The BMC lists only the controller, and gives no WWNs.
     WithoutBays,
 }
 

@@ -32,9 +32,9 @@ pub(crate) enum System {
     Empty(Option<Home>),
     /// No step has acted on it since the node was last `active`.
     Running(Installed),
-    /// It is intact, but a step may have stopped it, or changed what the machine boots.
+    /// The system is intact, but a step may have stopped it, or changed what the machine boots.
     Stopped(Installed),
-    /// It is stopped, and is to be booted with the settings that it had.
+    /// The system is stopped, and is to be booted with the settings that it had.
     Returning(Installed),
     /// A rebuild has begun to write. The system that it replaces was on the `former` disk.
     Overwriting { home: Option<Home>, former: Option<Disk> },

@@ -12,7 +12,7 @@ use crate::model::node::{Disk, DiskPolicy};
 
 const HAS_LEFT: &str = "it has left the machine unerased";
 
-/// What an agent's report does not say.
+/// The additions to an agent's erase report.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Account {

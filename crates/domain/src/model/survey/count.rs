@@ -13,7 +13,7 @@ use crate::model::{Problem, Reason};
 /// A machine that is never cleaned forgets the oldest ones.
 const MISSING_MAX: usize = 128;
 
-/// What earlier boots have shown of a machine's disks.
+/// A machine's disks, as earlier boots have shown them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct KnownDisks {
@@ -29,9 +29,9 @@ pub struct KnownDisks {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Purpose {
-    /// It accepts the machine as it is.
+    /// An inspection, which accepts the machine as it is.
     Inspection,
-    /// It erases the disks.
+    /// An erasure of the disks.
     Erasure,
     /// Any other.
     Other,
@@ -81,7 +81,7 @@ impl Survey {
 }
 
 impl KnownDisks {
-    /// What is known after another survey.
+    /// The known disks after another survey.
     #[must_use]
     pub fn after(&self, mut now: Survey, purpose: Purpose) -> Self {
         let earlier = &self.survey;
@@ -118,7 +118,7 @@ impl KnownDisks {
         gone
     }
 
-    /// Those of the `gone` disks that the BMC has listed, and no longer does.
+    /// The `gone` disks that the BMC has listed, and no longer does.
     fn removed(&self, now: &Survey, gone: &[Disk]) -> Vec<Disk> {
         if gone.is_empty() || now.listed.is_empty() {
             return Vec::new();
@@ -147,7 +147,7 @@ impl KnownDisks {
         drives.into_iter().filter(is_gone).take(MISSING_MAX).collect()
     }
 
-    /// Those of the `gone` disks that have become drives of a volume.
+    /// The `gone` disks that have become drives of a volume.
     fn new_members(&self, now: &Survey, gone: &[Disk]) -> Vec<Disk> {
         let is_new = |it: &&ListedMedium| now.is_in_volume(it) && !self.survey.is_in_volume(it);
         let drives: Vec<_> = now.listed.iter().filter(is_new).cloned().collect();
@@ -167,11 +167,11 @@ impl KnownDisks {
     }
 }
 
-/// What a machine lacks.
+/// The disks that a machine lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct Shortfall {
-    /// How many disks fewer it has than it had, or than `properties.expected_disks` says.
+    /// The number of missing disks, compared with earlier boots or `properties.expected_disks`.
     pub count: usize,
     /// The healthy media that the BMC lists, and the agent does not see.
     pub unseen: Vec<ListedMedium>,

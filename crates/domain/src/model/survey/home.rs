@@ -19,7 +19,7 @@ pub struct Home {
     pub hints: Hints,
 }
 
-/// What is known of the system's disk. The names are stored.
+/// The system's disk, as far as it is known. The names are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -30,7 +30,7 @@ pub enum Place {
     Unknown(Writer),
 }
 
-/// What has put a system on a machine. The names are stored.
+/// The program that has put a system on a machine. The names are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]

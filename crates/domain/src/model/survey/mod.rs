@@ -55,7 +55,7 @@ pub struct Survey {
     /// The drives and volumes that the BMC lists. Empty if it has given no list.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub listed: Vec<ListedMedium>,
-    /// How many disks fewer the machine has than it had since its last cleaning or inspection.
+    /// The number of disks lost and not replaced since the last cleaning or inspection.
     #[serde(skip_serializing_if = "is_zero")]
     pub missing_count: usize,
     /// The drives that only the BMC has listed, and that have left since the last erasure. Only the

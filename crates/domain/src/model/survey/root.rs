@@ -36,7 +36,7 @@ pub struct RootRequest {
     pub hints: Hints,
     /// The system's disk.
     pub home: Option<Home>,
-    /// How the deployment may leave that disk.
+    /// The rule for leaving that disk.
     pub relocation: Relocation,
     /// The volume with `is_root_volume`.
     pub volume: Option<RootVolume>,
@@ -46,7 +46,7 @@ pub struct RootRequest {
     pub is_own: bool,
 }
 
-/// How a deployment may leave the system's disk.
+/// The rule by which a deployment may leave the system's disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Relocation {
@@ -356,7 +356,7 @@ impl<'a> Choice<'a> {
         Ok(candidates)
     }
 
-    /// Those that qualify equally, by their position, which outlasts the kernel's order.
+    /// The disks that qualify equally, by their position, which outlasts the kernel's order.
     fn best(&self, mut candidates: Vec<usize>) -> Vec<usize> {
         let disk = |index: &usize| &self.survey.disks[*index].disk;
         let has_hints = !self.hints.is_empty();

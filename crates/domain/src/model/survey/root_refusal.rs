@@ -13,7 +13,7 @@ pub(super) fn changed(disk: &Disk, detail: &str) -> Problem {
     Problem::new(Reason::RootDiskChanged, message)
 }
 
-/// What the disks hold, and the remedy.
+/// The contents of the disks, and the remedy.
 pub(super) fn contents(survey: &Survey, indexes: &[usize]) -> String {
     let describe = |index: &usize| match &survey.disks[*index] {
         SurveyedDisk { disk, contents: Some(contents), .. } => format!("{disk} holds {contents}"),

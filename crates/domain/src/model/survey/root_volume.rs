@@ -15,7 +15,7 @@ use crate::model::node::Disk;
 pub struct RootVolume {
     /// The volume, as the BMC listed it.
     pub volume: ListedMedium,
-    /// Its device, if an agent has seen one that has an id or a position.
+    /// The volume's device, if an agent has seen one that has an id or a position.
     pub device: Option<Disk>,
     /// Whether it was asked for since the last system was written.
     pub is_unused: bool,
@@ -36,7 +36,7 @@ impl RootVolume {
         (!wwn.is_empty()).then(|| (name.to_owned(), wwn.clone())).into_iter().collect()
     }
 
-    /// Its index in a list. It may have grown, or have been made again on the same drives.
+    /// The volume's index in a list. It may have grown, or have been made again on the same drives.
     #[must_use]
     pub fn position(&self, listed: &[ListedMedium]) -> Option<usize> {
         let own = &self.volume;
@@ -70,7 +70,7 @@ impl RootVolume {
         }
     }
 
-    /// Its device, if only one can be.
+    /// The volume's device, if only one can be.
     pub(super) fn find(&self, survey: &Survey) -> Option<usize> {
         self.recognize(survey).or_else(|| {
             let own = std::slice::from_ref(&self.volume);

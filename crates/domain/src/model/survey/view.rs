@@ -20,9 +20,9 @@ const SERIAL_LENGTH_MIN: usize = 4;
 pub struct ListedMedium {
     /// The id of its controller.
     pub controller: String,
-    /// Its size and ids. The name is the BMC's id, which is unique only within the controller.
+    /// The size and ids. The name is the BMC's id, which is unique only within the controller.
     pub disk: Disk,
-    /// What it is.
+    /// The kind of medium.
     pub kind: MediumKind,
     /// The name of a volume.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -184,7 +184,7 @@ pub fn join<'a>(listed: &'a [ListedMedium], devices: &'a [SurveyedDisk]) -> View
     View { devices, media, unlisted }
 }
 
-/// Those of the `disks` that one of the listed media may be.
+/// The `disks` that one of the listed media may be.
 pub(super) fn listed_among(listed: &[ListedMedium], disks: &[Disk]) -> Vec<Disk> {
     let devices: Vec<_> = disks.iter().cloned().map(SurveyedDisk::unexamined).collect();
     let view = join(listed, &devices);
