@@ -22,6 +22,7 @@ KINDS = {
     "Grants(GrantKind::Interface)": "list of [`PROJECT:INTERFACE`](../guides/security.md#grants)",
     "Grants(GrantKind::Source)": "list of [`PROJECT:PREFIX`](../guides/security.md#grants)",
     "Grants(GrantKind::Step)": "list of [`PROJECT:STEP`](../guides/security.md#grants)",
+    "Grants(GrantKind::Hardware)": "list of [`PROJECT:RIGHT`](../guides/security.md#grants)",
     "KernelArguments": "kernel parameters",
     "Network(NetworkKind::AccessPort)": "`access/native_vlan=N`",
     "Network(NetworkKind::Interface)": "[network interface](../guides/networks.md)",

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from bessemer import AsyncClient, Client, Refused
 from bessemer.v1 import allocation_pb2 as pb
-from bessemer.v1.node_pb2 import GetNodeRequest
+from bessemer.v1.node_pb2 import GetNodeRequest, HandOverNodesRequest
 
 from .clients import ClientCase, Driven
 from .fleet import Fleet, available_node
@@ -55,6 +55,14 @@ class Groups(ClientCase):
         self.assertEqual(raised.exception.reason, "NOT_ENOUGH_NODES")
         self.assertEqual(raised.exception.metadata, {"condition": condition, "found": str(found), "needed": str(count)})
         self.assertEqual(self.listed(), before)
+
+    def test_hand_over_takes_the_allocations_along(self):
+        nodes = node_ids(self.allocate(2))
+        self.addCleanup(self.client.nodes.HandOverNodes, HandOverNodesRequest(nodes=nodes, lessee=""))
+        handed = self.client.nodes.HandOverNodes(HandOverNodesRequest(nodes=nodes, lessee="red"))
+        self.assertEqual([(it.id, list(it.warnings)) for it in handed.nodes], [(it, []) for it in nodes])
+        self.assertEqual({self.client.nodes.GetNode(GetNodeRequest(node=it)).spec.lessee for it in nodes}, {"red"})
+        self.assertEqual(node_ids(self.listed()), nodes)
 
     def test_allocate_takes_all_nodes_or_none(self):
         first = self.allocate(4, name="first")

@@ -24,7 +24,7 @@ pub fn to_proto(state: &State, node: &Node) -> v1::Node {
             created_at: Some(time::to_proto(node.created_at)),
             updated_at: Some(time::to_proto(node.updated_at)),
         }),
-        spec: Some(spec_to_proto(&node.spec)),
+        spec: Some(spec_to_proto(&node.spec, state.has_automatic_lessee(node))),
         status: Some(status_to_proto(state, node)),
         version: node.version,
     }
@@ -40,7 +40,7 @@ pub fn has_same_context(before: &State, after: &State, node: &Node) -> bool {
         && effects::waiting_on(before, node) == effects::waiting_on(after, node)
 }
 
-fn spec_to_proto(spec: &NodeSpec) -> v1::NodeSpec {
+fn spec_to_proto(spec: &NodeSpec, automatic_lessee: bool) -> v1::NodeSpec {
     v1::NodeSpec {
         driver: spec.driver.clone(),
         driver_info: Some(json::stored_to_proto(&mask::masked(&spec.driver_info))),
@@ -60,6 +60,7 @@ fn spec_to_proto(spec: &NodeSpec) -> v1::NodeSpec {
         owner: spec.owner.clone(),
         extra: Some(json::stored_to_proto(&spec.extra)),
         lessee: spec.lessee.clone(),
+        automatic_lessee,
         shard: spec.shard.clone(),
         boot_device: spec.boot_device.map_or("", BootOnce::as_str).to_owned(),
         chassis_id: spec.chassis.map(|chassis| chassis.to_string()).unwrap_or_default(),
@@ -190,6 +191,7 @@ fn warnings(state: &State, node: &Node) -> Vec<String> {
     let network = failure.map(|it| format!("the ports were not moved: {it}"));
     let duplicate = state.duplicate(node.id).map(|it| it.message.clone());
     let stored = state.warnings(node.id).values().cloned();
+    let stored = stored.chain(state.tenure_warnings(node));
     stored.chain(duplicate).chain(network).chain(held).chain(revert).collect()
 }
 
@@ -284,7 +286,7 @@ mod tests {
             let spec =
                 v1::NodeSpec { driver: "fake".into(), erase_devices: given, ..Default::default() };
             let stored = crate::spec::from_proto(Some(&spec)).unwrap();
-            assert_eq!(spec_to_proto(&stored).erase_devices, Some(told), "{given:?}");
+            assert_eq!(spec_to_proto(&stored, false).erase_devices, Some(told), "{given:?}");
         }
     }
 }

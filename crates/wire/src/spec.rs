@@ -403,7 +403,11 @@ fn description(spec: &v1::NodeSpec) -> Result<String, Invalid> {
     bounded("spec.description", &spec.description, DESCRIPTION_CHARACTERS_MAX)
 }
 
-fn short(field: &str, text: &str) -> Result<String, Invalid> {
+/// Checks a short text, such as the name of a project.
+///
+/// # Errors
+/// [`Invalid`] if it is too long.
+pub fn short(field: &str, text: &str) -> Result<String, Invalid> {
     bounded(field, text, SHORT_CHARACTERS_MAX)
 }
 

@@ -110,6 +110,12 @@ pub fn describe(kind: &str, data: &Value) -> String {
             format!("VIF {} attached", data["vif"]["id"].as_str().unwrap_or_default())
         }
         "node.vif_detached" => format!("VIF {} detached", text("id")),
+        "node.labelled" => "the tenant of the written values recorded".to_owned(),
+        "node.handed_over" => "handed over to its tenant".to_owned(),
+        "node.automatic_lessee_changed" => match data["project"].as_str() {
+            Some(project) => format!("the lease of {project} ends with the deployment"),
+            None => "no lease ends with the deployment".to_owned(),
+        },
         "node.hold_released" => "released after the restore".to_owned(),
         "rollout.node_skipped" => format!("node {} skipped: {}", text("node"), text("reason")),
         "node.root_disk_chosen" => format!(

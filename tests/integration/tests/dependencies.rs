@@ -285,12 +285,15 @@ fn core_types_have_methods_only_in_their_own_layer() {
 
 /// `Parts::storage` alone chooses between these rules and those of `machine::legacy`.
 #[test]
-fn rules_for_disks_and_systems_know_no_feature_level() {
-    let folds = Regex::new(r"/(boot_settings|deployment|disks|storage|system)\.rs$").unwrap();
+fn rules_for_disks_systems_and_tenures_know_no_feature_level() {
+    let folds =
+        Regex::new(r"/(boot_settings|deployment|disks|history|storage|system|tenures)\.rs$")
+            .unwrap();
     let mut files = sources("crates/domain/src/machine/record");
     files.retain(|(name, _)| folds.is_match(name));
-    assert_eq!(files.len(), 5);
+    assert_eq!(files.len(), 7);
     files.extend(sources("crates/domain/src/model/survey"));
+    files.extend(sources("crates/domain/src/machine/decide/tenure"));
     let level = Regex::new(r"FeatureLevel|feature_level|change\.level|legacy").unwrap();
     for (name, text) in files {
         for line in text.lines().filter(|it| !it.trim().starts_with("//")) {

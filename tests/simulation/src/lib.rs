@@ -8,7 +8,8 @@
 //!
 //! [`search`] omits the processes and the network. It sends every kind of command to the core
 //! alone, and so reaches far more states in the same time. [`disks`] visits every state of a few
-//! small machines, with the rules for disks alone.
+//! small machines, with the rules for disks alone, and [`tenures`] every state of a node that
+//! changes hands.
 
 mod agent;
 mod clock;
@@ -30,6 +31,7 @@ mod raft;
 mod sabotage;
 pub mod search;
 mod sync;
+pub mod tenures;
 mod trace;
 pub mod transcript;
 mod user;

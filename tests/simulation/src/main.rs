@@ -16,7 +16,8 @@ use bessemer_simulation::compare::{self, Release};
 use bessemer_simulation::disks::{self, WORLDS};
 use bessemer_simulation::run;
 use bessemer_simulation::search::{Coverage, Sequence};
-use clap::{Parser, Subcommand};
+use bessemer_simulation::tenures::{Kind, Rules, Search};
+use clap::{Parser, Subcommand, ValueEnum};
 
 /// Runs the core in a model of the cluster, in virtual time, once for each seed.
 #[derive(Debug, Parser)]
@@ -53,6 +54,23 @@ enum Mode {
         /// Search only these worlds.
         #[arg(value_parser = WORLDS.map(|it| it.name))]
         worlds: Vec<String>,
+    },
+    /// Visit every state of a node that changes hands. It uses no seeds.
+    Tenures {
+        /// The most values that the node and its disks hold at once.
+        #[arg(long, default_value_t = 2)]
+        values: usize,
+        /// The most changes of owner or lessee while it holds any. Default: no limit.
+        #[arg(long)]
+        changes: Option<u8>,
+        /// Change only the lessee.
+        #[arg(long)]
+        fixed_owner: bool,
+        /// Search the upgrade from each state of feature level 7.
+        #[arg(long)]
+        upgrade: bool,
+        /// Search only the worlds of these kinds of values.
+        worlds: Vec<Kind>,
     },
     /// Give the sequences of the search to this core and to a release's, and compare the bytes.
     Compare {
@@ -97,6 +115,17 @@ fn main() -> ExitCode {
             passed
         }
         Some(Mode::Disks { changes, worlds }) => return search_disks(*changes, worlds),
+        Some(Mode::Tenures { values, changes, fixed_owner, upgrade, worlds }) => {
+            let rules = if *upgrade { Rules::Upgrade } else { Rules::Current };
+            let search = |world| Search {
+                world,
+                rules,
+                values: *values,
+                changes: *changes,
+                fixed_owner: *fixed_owner,
+            };
+            return search_tenures(worlds, search);
+        }
         Some(Mode::Compare { program, record }) => for_each_seed(first, count, |seed| {
             let compared = compare_seed(program, record.as_deref(), seed);
             let inputs = compared.map_err(|error| format!("seed {seed}: {error}"))?;
@@ -114,6 +143,17 @@ fn main() -> ExitCode {
     };
     println!("{count} seeds from {first} on: no invariant broken; {seconds:.1} s, {rate}");
     ExitCode::SUCCESS
+}
+
+fn search_tenures(worlds: &[Kind], search: impl Fn(Kind) -> Search + Sync) -> ExitCode {
+    let worlds = if worlds.is_empty() { Kind::value_variants() } else { worlds };
+    let passed = for_each_seed(0, worlds.len() as u64, |index| {
+        let world = worlds[index as usize];
+        let report = search(world).run(None);
+        println!("{world:?}: {report}");
+        if report.violations.is_empty() { Ok(()) } else { Err("a law is broken") }
+    });
+    if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn search_disks(changes: u8, names: &[String]) -> ExitCode {

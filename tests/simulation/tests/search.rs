@@ -88,11 +88,8 @@ fn invariants_on_orders_find_the_faults_of_level_6() {
 #[test]
 fn invariants_of_isolation_find_the_faults_of_level_6() {
     let mut missing = vec![
-        "a project reaches the disks that another one has used",
-        "a system has another project's VIF",
         "a network is given to another project before a port has left it",
         "a change of lessee or owner puts two projects on one network",
-        "a former tenant's system is given a new network",
         "the network of an adopted system is given to another project",
         "the agent runs on a tenant's network",
     ];

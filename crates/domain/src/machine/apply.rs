@@ -1,6 +1,8 @@
 //! Applies a command: decides it, seals its events, and adds the events that follow from them.
 
-use crate::machine::{Accepted, Command, Event, Outcome, SealedEvent, State, Subject, decide};
+use crate::machine::{
+    Accepted, Command, Event, Outcome, SealedEvent, State, Subject, decide, legacy,
+};
 use crate::model::ids::{CommandId, NodeId, RestorationId, RolloutId};
 use crate::model::order::Terms;
 use crate::model::rollout::{RolloutPlan, RolloutSpec};
@@ -46,10 +48,17 @@ impl State {
         sealed: &mut Vec<SealedEvent>,
     ) {
         let first = sealed.len();
-        let earlier_users = decide::handover::EarlierUsers::before(self, &events);
+        let earlier_users = legacy::EarlierUsers::before(self, &events);
+        let effects = decide::tenure::Effects::of(self, &events);
         sealed.extend(events.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
         let cleanup = earlier_users.cleanup(self);
         sealed.extend(cleanup.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
+        for (id, effects) in &effects {
+            for follow in decide::tenure::FOLLOWERS {
+                let next = self.node(*id).map(|it| follow(self, it, effects)).unwrap_or_default();
+                sealed.extend(next.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
+            }
+        }
         let marks = decide::duplicates::changes(self, &sealed[first..]);
         sealed.extend(marks.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
         let kept = decide::allocation::expiry::cancellations(self, &sealed[first..]);

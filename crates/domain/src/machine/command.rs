@@ -551,6 +551,16 @@ pub enum CommandBody {
     CorrectClock {},
     /// Returns an `observe_only` node to `enroll`, and forgets its deployment and networks.
     ResetObservedNode { node: NodeId, expected_version: Option<u64> },
+    /// Changes the projects of all these nodes or of none. Each new project gets what the old one
+    /// had.
+    HandOverNodes {
+        /// The nodes.
+        nodes: Vec<NodeId>,
+        /// The new owner, if it changes. Empty for none.
+        owner: Option<String>,
+        /// The new lessee, if it changes. Empty for none.
+        lessee: Option<String>,
+    },
     /// Allocates several nodes, or none.
     AllocateNodes {
         /// The requirements.
@@ -583,6 +593,7 @@ impl CommandBody {
             Self::ProvideAndDeploy { .. } => "provide_and_deploy",
             Self::ExtendPlan { .. } => "extend_plan",
             Self::ResetObservedNode { .. } => "reset_observed_node",
+            Self::HandOverNodes { .. } => "hand_over_nodes",
             Self::MakeAvailable { .. } => "make_available",
             Self::CreateNode { .. } => "create_node",
             Self::UpdateNode { .. } => "update_node",

@@ -116,7 +116,12 @@ impl CommandBody {
                 return FeatureLevel::BINDS_ORDERS;
             }
             Self::WithTerms { order, terms } => {
-                let own = if terms.expectation.is_some() || terms.preview_refusal.is_some() {
+                let is_of_tenures = terms.labels.is_some()
+                    || terms.keeps_labels
+                    || terms.automatic_lessee.is_some();
+                let own = if is_of_tenures {
+                    FeatureLevel::LABELS_WRITES
+                } else if terms.expectation.is_some() || terms.preview_refusal.is_some() {
                     FeatureLevel::COMPARES_VALUES
                 } else if terms.project.is_some() {
                     FeatureLevel::ISOLATES_TENANTS
@@ -135,6 +140,7 @@ impl CommandBody {
             | Self::ForgetConductor { .. }
             | Self::AnnouncePublishing { .. } => return FeatureLevel::HOLDS_SITE,
             Self::ResetObservedNode { .. } => return FeatureLevel::OBSERVES_ONLY,
+            Self::HandOverNodes { .. } => return FeatureLevel::LABELS_WRITES,
             Self::CorrectClock {} => return FeatureLevel::CORRECTS_CLOCK,
             Self::AllocateNodes { .. }
             | Self::RenewAllocations { .. }

@@ -11,6 +11,7 @@ use crate::machine::{Event, EventRecord, State, Subject};
 use crate::model::ids::NodeId;
 use crate::model::node::ProvisionState;
 use crate::model::operation::{Ending, Operation, OperationEnd, OperationId, OperationResult};
+use crate::model::tenure::{Item, Transfer};
 use crate::model::{Revision, Timestamp};
 
 /// The time for which an ended operation is kept. The bounds are part of the feature level.
@@ -103,6 +104,24 @@ impl Operations {
         self.ended.remove(&(operation.last_revision(), key));
     }
 
+    /// An operation goes with its deployment's request, and with its lessee's history.
+    fn transfer(&mut self, node: NodeId, transfers: &[Transfer]) {
+        for key in keys_of(&self.by_node, node) {
+            let operation = Arc::make_mut(&mut self.all[&key]);
+            let request = operation.order.deployment.map(Item::Deployment);
+            if let Some((labels, item)) = operation.order.labels.as_mut().zip(request.as_ref()) {
+                labels.request = labels.request.after(item, transfers);
+            }
+            let heir = transfers.iter().find(|it| {
+                request.as_ref().is_some_and(|item| it.items.contains(item))
+                    || (it.items.contains(&Item::History) && it.from.tenant.is(&operation.lessee))
+            });
+            if let Some(heir) = heir.map(|it| &it.to).filter(|it| it.is_lease()) {
+                heir.tenant.name().clone_into(&mut operation.lessee);
+            }
+        }
+    }
+
     /// Makes room for a new operation of the node.
     fn expire(&mut self, node: NodeId, now: Timestamp) {
         while let Some(&(_, key)) = self.ended.get_min()
@@ -132,7 +151,9 @@ impl State {
             && let Some(node) = self.node(id)
         {
             // The errors of a deployment that continues an inherited one may describe that.
-            let is_hidden = order.deployment.is_some() && self.inherited(node).is_some();
+            let is_hidden = !self.labels_writes()
+                && order.deployment.is_some()
+                && self.inherited(node).is_some();
             let operation = Operation {
                 order: (**order).clone(),
                 node: id,
@@ -148,6 +169,8 @@ impl State {
             let ended = self.operations.running_on(id).find(|it| it.order.id == *operation);
             let key = ended.map(|it| it.revision);
             self.end_each(id, key, record, result);
+        } else if let Event::NodeHandedOver { transfers } = &record.event {
+            self.operations.transfer(id, transfers);
         } else if matches!(record.event, Event::NodeDeleted {}) {
             let keys: Vec<_> = keys_of(&self.operations.running, id).collect();
             let result = OperationResult::new(Ending::Aborted, "the node was deleted");

@@ -124,6 +124,9 @@ impl FeatureLevel {
     /// From this level, a node remembers its system's disk, and counts its missing disks.
     pub const COUNTS_DISKS: Self = Self(8);
 
+    /// From this level, each write is labelled with the node's tenure.
+    pub const LABELS_WRITES: Self = Self(8);
+
     /// From this level, an erasure that is listed before a deletion of volumes runs before it.
     pub(crate) const ERASES_BEFORE_DELETION: Self = Self(8);
 

@@ -31,6 +31,7 @@ pub mod selector;
 pub mod site;
 pub mod survey;
 pub mod template;
+pub mod tenure;
 mod timestamp;
 pub mod url_secrets;
 pub mod volume;

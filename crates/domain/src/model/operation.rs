@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::ids::{CommandId, NodeId, RolloutId};
 use crate::model::node::{BootOnce, ManagementChange, PowerTarget, ProvisionState, Verb};
 use crate::model::order::{Part, PreviewedWork};
+use crate::model::tenure::InheritedLabels;
 use crate::model::{Revision, Timestamp};
 
 /// The id of the order's command or, for a rollout's turn, of its deployment.
@@ -87,6 +88,9 @@ pub struct Order {
     /// Set if the order's sources are fetched with a project's rights.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rights: Option<SourceRights>,
+    /// The labels of the order's deployment, if that inherits on a node that has changed hands.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub labels: Option<InheritedLabels>,
 }
 
 /// The project that has named the sources of an order.

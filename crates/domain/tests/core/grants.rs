@@ -166,6 +166,7 @@ fn sources_keep_their_project_until_an_operator_names_others() {
 #[test]
 fn projects_rebuild_leaves_an_operators_sources_to_the_operator() {
     let mut world = World::active(deployment()).upgraded();
+    world.update(FieldChange::Owner("red".to_owned())).unwrap();
     for project in [Some("red"), None] {
         let body = order(&world, ProvisionVerb::Rebuild(None));
         world.expect(body.for_project(project, world.state.feature_level()));

@@ -537,6 +537,8 @@ fn handover_removes_the_old_request_although_the_lessee_changes_meanwhile() {
             lease(&mut world, project);
         }
         world.settle();
+        // A tenant keeps its own keys as long as it has the node.
+        lease(&mut world, "red");
         assert!(world.node().spec.instance_info.is_empty(), "{lessees:?}");
     }
 }

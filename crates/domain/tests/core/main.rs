@@ -56,6 +56,7 @@ mod site;
 mod standby;
 mod surveys;
 mod templates;
+mod tenures;
 mod url_secrets;
 mod volumes;
 mod workload;

@@ -34,6 +34,8 @@ pub struct Options {
     pub raft: RaftConfig,
     /// The site setting of this name: the time that a boot may take without progress.
     pub boot_seconds: Option<u32>,
+    /// The site setting of this name: whether an instance's project becomes its node's lessee.
+    pub automatic_lessee: Option<bool>,
     /// The addresses in `members` are new, and replace those in the log. Remove the key once
     /// `bessemer cluster status` shows them. On a site, `init --move` and the host manager do both.
     pub members_moved: bool,
@@ -66,6 +68,7 @@ impl Options {
             "no_proxy",
             "raft",
             "boot_seconds",
+            "automatic_lessee",
             "members_moved",
         ])?;
         let stated =
@@ -90,6 +93,9 @@ impl Options {
                 values.insert(key, settings::definition(key)?.parse(&value.to_string())?);
             }
         }
+        values.extend(
+            self.automatic_lessee.map(|it| (settings::AUTOMATIC_LESSEE.name, it.to_string())),
+        );
         let values = values.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         Timing::of(&Site::default(), &values).check()?;
         Ok(values)

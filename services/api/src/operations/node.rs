@@ -6,22 +6,25 @@ mod deploy;
 mod dry_run;
 mod erase_report;
 mod firmware;
+mod hand_over;
 mod list;
 pub(super) mod order;
 mod past;
 mod preview;
 mod removed;
+mod update;
 mod vif;
 mod watch;
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{CommandId, NodeId, PortId};
-use bessemer_domain::model::node::{FieldChange, ManagementChange, Node, NodeSpec};
+use bessemer_domain::model::node::{ManagementChange, Node};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::site::settings;
+use bessemer_domain::queries::access::check_enrollment;
 use bessemer_domain::queries::warnings::of_order;
-use bessemer_domain::{CommandBody, Invalid, Rejection, State, Subject};
+use bessemer_domain::{CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_wire::{Failure, node, redact, spec};
@@ -115,65 +118,6 @@ impl Api {
     ) -> Result<v1::ListNodesResponse, Failure> {
         let who = &requester.who;
         self.node_page(request, who).await
-    }
-
-    pub(crate) async fn update_node(
-        &self,
-        requester: &Requester,
-        request: v1::UpdateNodeRequest,
-    ) -> Result<v1::Node, Failure> {
-        let (caller, mut request) = requester.identify("update_node", request)?;
-        self.confirm_site().await?;
-        self.fill_in(request.spec.get_or_insert_default());
-        let untouched = NodeSpec::default();
-        let is_held = caller.project.is_some();
-        let depends_on_current = is_held || spec::depends_on_current(&request);
-        let mut paths = request.update_mask.iter().flat_map(|it| &it.paths);
-        let sets_project = paths.any(|it| ["spec.owner", "spec.lessee"].contains(&it.as_str()));
-        let freshness =
-            if depends_on_current || sets_project { Freshness::Latest } else { Freshness::Any };
-        let mut requested = None;
-        let node = self
-            .mutate(caller, &request.node, freshness, |state, node| {
-                let current =
-                    if depends_on_current { &known(state, node)?.spec } else { &untouched };
-                let changes = self.field_changes(state, node, &request, current)?;
-                let mut expected_version = expected(request.version);
-                if is_held {
-                    spec::check_destination(&request, &changes, current)?;
-                    if changes.iter().any(is_of_driver) {
-                        expected_version =
-                            Some(validated_version(known(state, node)?, request.version)?);
-                    }
-                }
-                requested =
-                    state.node(node).and_then(|it| removed::requested_spec(&it.spec, &changes));
-                Ok(CommandBody::UpdateNode { node, expected_version, changes })
-            })
-            .await?;
-        let warning = requested.and_then(|requested| {
-            self.ledger.look(|state| removed::warning(&requested, &state.node(node)?.spec))
-        });
-        Ok(order::with_warnings(self.committed_node(requester, node)?, Vec::from_iter(warning)))
-    }
-
-    fn field_changes(
-        &self,
-        state: &State,
-        node: NodeId,
-        request: &v1::UpdateNodeRequest,
-        current: &NodeSpec,
-    ) -> Result<Vec<FieldChange>, Failure> {
-        let mut changes = spec::changes_from_proto(request, current)?;
-        changes.retain(|change| !change.is_void_at(state.feature_level()));
-        for change in &changes {
-            if let FieldChange::DeployInterface(Some(interface)) = change
-                && known(state, node)?.spec.deploy_interface != Some(*interface)
-            {
-                self.check_enabled("spec.deploy_interface", *interface)?;
-            }
-        }
-        Ok(changes)
     }
 
     pub(crate) async fn delete_node(
@@ -420,7 +364,8 @@ impl Api {
             spec: Box::new(spec),
             ports: ports(&request.port_addresses)?,
         };
-        Ok((node, body))
+        let is_automatic = request.spec.is_some_and(|it| it.automatic_lessee);
+        Ok((node, update::with_automatic_lessee(body, is_automatic.then_some(true))))
     }
 
     async fn create(
@@ -429,13 +374,42 @@ impl Api {
         request: v1::CreateNodeRequest,
     ) -> Result<NodeId, Failure> {
         self.confirm_site().await?;
-        let (node, body) = self.create_command(request)?;
+        let (node, body) = match &caller.project {
+            Some(project) => self.create_own(&caller, project, request).await?,
+            None => self.create_command(request)?,
+        };
         let accepted = self.submit(caller, body).await?;
         // A retry returns the node that the first attempt created.
         Ok(match accepted.subject {
             Some(Subject::Node(first)) => first,
             Some(_) | None => node,
         })
+    }
+
+    /// [`Self::create_command`] for a node that the caller's project will own.
+    async fn create_own(
+        &self,
+        caller: &Caller,
+        project: &str,
+        mut request: v1::CreateNodeRequest,
+    ) -> Result<(NodeId, CommandBody), Failure> {
+        let given = request.spec.get_or_insert_default();
+        if given.owner.is_empty() {
+            project.clone_into(&mut given.owner);
+        }
+        let spec = Some(v1::NodeSpec { driver: given.driver.clone(), ..Default::default() });
+        let (_, plain) =
+            self.create_command(v1::CreateNodeRequest { spec, ..Default::default() })?;
+        let (id, body) = self.create_command(request)?;
+        let state = self.state(Freshness::Latest).await?;
+        // A retry would find its own node on the BMC.
+        if state.first_outcome(caller.command_id, caller.fingerprint).is_none()
+            && let CommandBody::CreateNode { spec: defaults, .. } = plain
+            && let CommandBody::CreateNode { name, spec, .. } = body.order()
+        {
+            check_enrollment(project, &state, (id, name.as_ref()), *defaults, spec)?;
+        }
+        Ok((id, body.for_project(Some(project), state.feature_level())))
     }
 
     /// Applies the site's defaults.
@@ -574,28 +548,6 @@ impl Api {
 
 fn known(state: &State, node: NodeId) -> Result<&Node, Failure> {
     state.node(node).ok_or_else(|| Failure::not_found("node", &node.to_string()))
-}
-
-/// Whether a change affects the BMC's connection settings or secrets.
-const fn is_of_driver(change: &FieldChange) -> bool {
-    matches!(
-        change,
-        FieldChange::Driver(_) | FieldChange::DriverInfo(_) | FieldChange::DriverInfoKey(..)
-    )
-}
-
-/// The expected version for changes that were validated against the current node, so that no other
-/// change can intervene. `version` is the caller's expected version, or 0 for any.
-fn validated_version(node: &Node, version: u64) -> Result<u64, Rejection> {
-    // A future version could only be reached by an intervening change.
-    if version > node.version {
-        return Err(Rejection::VersionConflict {
-            node: node.label(),
-            expected: version,
-            current: node.version,
-        });
-    }
-    Ok(expected(version).unwrap_or(node.version))
 }
 
 fn ports(addresses: &[String]) -> Result<Vec<(PortId, MacAddress)>, Invalid> {

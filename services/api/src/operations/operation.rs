@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bessemer_access::Who;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::operation::Operation;
+use bessemer_domain::model::node::Verb;
+use bessemer_domain::model::operation::{Operation, OperationKind};
 use bessemer_domain::{FeatureLevel, Invalid, Revision, State};
 use bessemer_proto::{message, v1};
 use bessemer_wire::Failure;
@@ -37,7 +38,11 @@ pub(super) fn find<'a>(
 ) -> Result<&'a Operation, Failure> {
     let parsed = id.parse().map_err(|it| Invalid { field: "operation".to_owned(), ..it })?;
     let found = state.operations().get(parsed);
-    let found = found.filter(|it| project::sees_operation(project, state, it));
+    // An automatic lease ends during the undeployment for which its lessee waits.
+    let is_own_end = |it: &Operation| {
+        project == Some(&it.lessee) && it.order.kind == OperationKind::Provision(Verb::Undeploy)
+    };
+    let found = found.filter(|it| project::sees_operation(project, state, it) || is_own_end(it));
     found.ok_or_else(|| Failure::not_found("operation", id))
 }
 

@@ -2,8 +2,9 @@
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{FieldChange, JsonMap, Node};
+use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::resource::Edit;
-use bessemer_domain::{CommandBody, Invalid};
+use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_secrets::KeyRing;
 use bessemer_wire::{Failure, mask};
@@ -82,6 +83,9 @@ impl Api {
         let mut sealed = body.clone();
         keys.seal(&mut sealed)?;
         if sealed != *body {
+            let mut terms = Terms::default();
+            terms.keeps_labels = self.ledger.look(State::labels_writes);
+            let sealed = sealed.with_terms(terms, self.ledger.look(State::feature_level));
             self.commit(vec![Caller::once(requester.who.actor()).command(sealed)]).await?;
         }
         Ok(())

@@ -36,9 +36,7 @@ impl Api {
         given: Option<&v1::DeploymentSpec>,
     ) -> Vec<Verdict> {
         let view = View::new(requester.who.project(), state, node);
-        // The checks need the `driver_info` that a lessee's view lacks.
-        let own = view.is_partial().then(|| state.since_handover(node));
-        let node = own.as_ref().unwrap_or(node);
+        let node = &*view.node_with_settings();
         let deploy = match requested(self.keys.as_ref(), node, given) {
             None => {
                 Err("no deployment is given, nor does instance_info describe one (image_source, …)"

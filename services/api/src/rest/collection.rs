@@ -4,11 +4,11 @@ use axum::extract::{Path, Query as Pairs};
 use axum::http::header::LOCATION;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use bessemer_domain::State;
 use bessemer_domain::model::ids::{NodeId, NodeName};
 use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::resource::{Edit, Resource as StoredResource, Spec};
+use bessemer_domain::{CommandBody, State};
 use bessemer_wire::{ErrorCode, Failure};
 use uuid::Uuid;
 
@@ -50,8 +50,19 @@ pub(super) trait Collection: Sized + 'static {
     const WRITES_ARE_405: bool = false;
     /// Whether a path can reference an item by name as well as by UUID.
     const HAS_NAMES: bool = true;
-    /// Whether items belong to the deployed system, and are hidden with it.
-    const IS_OF_SYSTEM: bool = false;
+
+    /// Whether a project that has the item's node sees the item too.
+    fn is_shown(_view: View<'_, '_>, _item: &Item<Self>) -> bool {
+        true
+    }
+
+    /// Restores to a patched spec what was hidden from the caller.
+    fn keep_hidden(_view: View<'_, '_>, _found: &Item<Self>, _patched: &mut Self::Spec) {}
+
+    /// The command for a write that counts although it changes no value.
+    fn repeated_write(_patch: &Patch, _item: &Item<Self>) -> Option<CommandBody> {
+        None
+    }
 
     /// Validates a new item against the request's microversion.
     fn check_new(_fields: &Fields, _asked: &RequestContext) -> Result<(), Fault> {
@@ -113,13 +124,22 @@ pub(super) fn of_node<S: Spec + 'static>(
 }
 
 /// A project-scoped caller sees only items that belong to the project's nodes.
-fn is_seen_with_node<C: Collection>(asked: &RequestContext, state: &State, spec: &C::Spec) -> bool {
+fn is_seen_with_node<C: Collection>(asked: &RequestContext, state: &State, item: &Item<C>) -> bool {
     let Some(project) = asked.project() else { return true };
-    let node = spec.node().and_then(|node| state.node(node));
+    let node = item.spec.node().and_then(|node| state.node(node));
     node.is_some_and(|node| {
-        is_seen(Some(project), node)
-            && !(C::IS_OF_SYSTEM && View::new(Some(project), state, node).hides_system())
+        is_seen(Some(project), node) && C::is_shown(View::new(Some(project), state, node), item)
     })
+}
+
+fn find_seen<'a, C: Collection>(
+    asked: &RequestContext,
+    state: &'a State,
+    reference: &str,
+) -> Result<&'a Item<C>, Failure> {
+    let item =
+        Some(C::find(state, reference)?).filter(|it| is_seen_with_node::<C>(asked, state, it));
+    item.ok_or_else(|| Failure::not_found(C::Spec::KIND, reference))
 }
 
 fn check_version<C: Collection>(asked: &RequestContext) -> Result<(), Fault> {
@@ -226,8 +246,7 @@ pub(super) async fn page<C: Collection>(
     let test = C::test(&mut query, &state)?;
     query.finish()?;
     let context = Context { state: &state, asked };
-    let is_wanted =
-        |it: &&Item<C>| test(&it.spec) && is_seen_with_node::<C>(asked, &state, &it.spec);
+    let is_wanted = |it: &&Item<C>| test(&it.spec) && is_seen_with_node::<C>(asked, &state, it);
     let wanted = (C::KIND.all)(&state).iter().filter(is_wanted);
     Ok(listing.page(wanted, &context, path, &pairs)?.answer(&rest.api.ledger))
 }
@@ -257,7 +276,11 @@ pub(super) async fn create<C: Collection>(
     let id = new_id(&fields.text("uuid")?)?;
     fields.0.insert("uuid".to_owned(), id.to_string().into());
     C::check_new(&fields, &asked)?;
-    let spec = C::spec(&fields, &rest.api.state(Freshness::Latest).await?, None)?;
+    let state = rest.api.state(Freshness::Latest).await?;
+    if asked.project().is_some() {
+        reference(&fields.text("node_uuid")?)?.find_for(asked.project(), &state)?;
+    }
+    let spec = C::spec(&fields, &state, None)?;
     let create = |_: &State| Ok(Edit::Create { id: id.into(), spec: Box::new(spec) });
     let id = C::KIND
         .edit(&rest.api, asked.caller(&body.0, "")?, create)
@@ -279,6 +302,13 @@ pub(super) async fn update<C: Collection>(
     let patch = Patch::read(body.json()?)?;
     patch.fields().try_for_each(|field| check_settable::<C>(&asked, &field, false))?;
     let id = rewrite::<C>(&rest, &asked, &reference, &body, &|fields| patch.apply(fields)).await?;
+    let repeated = rest.api.ledger.look(|state| {
+        let item = (C::KIND.all)(state).get(id).filter(|_| state.labels_writes())?;
+        C::repeated_write(&patch, item)
+    });
+    if let Some(write) = repeated {
+        C::KIND.put(&rest.api, asked.caller(&body.0, "repeat")?, move |_| Ok((id, write))).await?;
+    }
     committed::<C>(&rest, &asked, &id.to_string(), StatusCode::OK)
 }
 
@@ -312,13 +342,16 @@ async fn rewrite_once<C: Collection>(
         return Ok(id.into());
     }
     let state = rest.api.state(Freshness::Any).await?;
-    let found = C::find(&state, reference)?;
+    let found = find_seen::<C>(asked, &state, reference)?;
     C::check_change(&state, &found.spec, "update")?;
     let context = Context { state: &state, asked };
     // Include fields of later microversions, so that an older client preserves them.
     let settable = C::RESOURCE.fields.iter().filter(|field| field.set == Settable::Always);
     let before = settable.map(|it| (it.name.to_owned(), (it.show)(found, &context).into_value()));
-    let spec = C::spec(&Fields(change(before.collect())?), &state, Some(&found.spec))?;
+    let mut spec = C::spec(&Fields(change(before.collect())?), &state, Some(&found.spec))?;
+    if let Some(view) = spec.node().and_then(|it| context.view(it)) {
+        C::keep_hidden(view, found, &mut spec);
+    }
     if spec != found.spec {
         // Update only the version that the patch was applied to.
         let (id, expected_version) = (found.id, Some(found.version));
@@ -362,9 +395,7 @@ fn shown<C: Collection>(
     columns: &Columns<Item<C>>,
     status: StatusCode,
 ) -> Result<Response, Fault> {
-    let (item, context) = (C::find(state, reference)?, Context { state, asked });
-    if !is_seen_with_node::<C>(asked, state, &item.spec) {
-        return Err(Failure::not_found(C::Spec::KIND, reference).into());
-    }
+    let item = find_seen::<C>(asked, state, reference)?;
+    let context = Context { state, asked };
     Ok(C::RESOURCE.answer(status, item, columns, &context))
 }

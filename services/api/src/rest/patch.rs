@@ -44,6 +44,12 @@ impl Patch {
         })
     }
 
+    /// Whether an operation writes at or below this path.
+    pub(super) fn names(&self, path: &str) -> bool {
+        let mut writes = self.0.iter().filter(|it| !matches!(it, PatchOperation::Test(_)));
+        writes.any(|it| format!("{}/", it.path()).starts_with(&format!("{path}/")))
+    }
+
     /// Keeps only the operations on these fields.
     pub(super) fn of_fields(mut self, fields: &[&str]) -> Self {
         self.0.0.retain(|operation| fields.contains(&field(operation).as_str()));

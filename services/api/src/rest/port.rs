@@ -4,8 +4,9 @@ use std::borrow::Cow;
 
 use axum::extract::{Path, Query as Pairs};
 use axum::response::Response;
-use bessemer_domain::State;
-use bessemer_domain::model::port::{MacAddress, Port, PortSpec};
+use bessemer_domain::model::network::SWITCHPORT;
+use bessemer_domain::model::port::{MacAddress, Port, PortChange, PortSpec};
+use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
 use bessemer_wire::port;
 
@@ -13,12 +14,14 @@ use super::Shared;
 use super::asked::RequestContext;
 use super::collection::{Collection, PORTS_OF_GROUP_SINCE, Test, node_of, of_node, page};
 use super::fault::Fault;
+use super::patch::Patch;
 use super::portgroup::Portgroups;
 use super::query::Query;
 use super::resource::{Field, Resource};
 use super::shown::{FieldValue, optional, text};
 use super::value::Fields;
 use crate::operations::port::PORTS;
+use crate::operations::project::View;
 use crate::operations::resource::Kind;
 
 /// `/v1/ports`
@@ -31,7 +34,7 @@ const FIELDS: &[F] = &[
     F::new("address", 1, |it, _| FieldValue::Name(&it.spec.address)).summary().settable(),
     F::node_uuid(1),
     F::new("extra", 1, |it, context| {
-        match context.view(it.spec.node).map(|view| view.extra_of(&it.spec)) {
+        match context.view(it.spec.node).map(|view| view.extra_of(it)) {
             Some(Cow::Owned(extra)) => extra.into(),
             Some(Cow::Borrowed(_)) | None => FieldValue::Object(&it.spec.extra),
         }
@@ -86,6 +89,29 @@ impl Collection for Ports {
             available_for_dynamic_portgroup: fields.flag("available_for_dynamic_portgroup")?,
         };
         Ok(port::spec_from_proto(node_of(fields, state, found)?, &spec)?)
+    }
+
+    fn keep_hidden(view: View<'_, '_>, found: &Port, patched: &mut PortSpec) {
+        // An unset value is shown as its default.
+        let stored = found.spec.available_for_dynamic_portgroup;
+        patched
+            .available_for_dynamic_portgroup
+            .take_if(|it| *it && stored.is_none() && view.is_restricted());
+        if *view.extra_of(found) == patched.extra {
+            patched.extra.clone_from(&found.spec.extra);
+        }
+    }
+
+    /// Setting the same VLAN again gives it to the node's present tenant.
+    fn repeated_write(patch: &Patch, port: &Port) -> Option<CommandBody> {
+        let setting =
+            port.spec.extra.get(SWITCHPORT).filter(|_| patch.names("/extra/switchport"))?;
+        let changes = vec![PortChange::ExtraKey(SWITCHPORT.to_owned(), Some(setting.clone()))];
+        Some(CommandBody::UpdatePort {
+            port: port.id,
+            expected_version: Some(port.version),
+            changes,
+        })
     }
 
     fn test(query: &mut Query, state: &State) -> Result<Test<Self>, Fault> {

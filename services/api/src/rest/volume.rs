@@ -21,6 +21,7 @@ use super::shown::{FieldValue, Links};
 use super::value::Fields;
 use super::{Shared, answer};
 use crate::operations::api::Freshness;
+use crate::operations::project::View;
 use crate::operations::resource::Kind;
 use crate::operations::volume::{CONNECTORS, TARGETS};
 
@@ -135,7 +136,6 @@ const TARGET_FIELDS: &[T] = &[
 
 impl Collection for VolumeTargets {
     type Spec = VolumeTargetSpec;
-    const IS_OF_SYSTEM: bool = true;
     type Message = v1::VolumeTarget;
     const KIND: &'static Kind<VolumeTargetSpec, v1::VolumeTarget> = &TARGETS;
     const RESOURCE: &'static Resource<VolumeTarget> = &Resource {
@@ -144,6 +144,10 @@ impl Collection for VolumeTargets {
     };
     const SINCE: u16 = SINCE;
     const HAS_NAMES: bool = false;
+
+    fn is_shown(view: View<'_, '_>, target: &VolumeTarget) -> bool {
+        view.shows_volume(target.id)
+    }
 
     fn check_change(state: &State, spec: &VolumeTargetSpec, change: &str) -> Result<(), Fault> {
         check_not_running(state, spec.node, &format!("volume target {change}"))

@@ -21,6 +21,7 @@ use bessemer_domain::FeatureLevel;
 
 pub use self::coverage::Coverage;
 use self::generate::Action;
+pub(crate) use self::generate::deployments::plain_deployment;
 use self::run::Run;
 use crate::Sabotage;
 use crate::invariants::Violation;

@@ -5,7 +5,7 @@ use super::guards::{claimed, known, owned, versioned};
 use super::{
     agent, allocation, chassis, cluster, conductor, hold, inspection_rule, installer, machine,
     management, network, node, observation, port, portgroup, power, provide_and_deploy, provision,
-    rollout, site, stage, step, template, volume,
+    rollout, site, stage, step, template, tenure, volume,
 };
 use crate::machine::{Command, CommandBody as Body, Event, State, Subject};
 use crate::model::Invalid;
@@ -24,7 +24,7 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
             Ok((*policy != state.cleaning).then_some(event).into_iter().collect())
         }
         Body::CreateNode { node, name, spec, ports } => {
-            node::create(state, *node, name.as_ref(), spec, ports)
+            node::create(state, *node, name.as_ref(), spec, ports, terms)
         }
         Body::MakeAvailable { node } => node::make_available(known(state, *node)?),
         Body::ResetObservedNode { node, expected_version } => {
@@ -32,6 +32,9 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         }
         Body::UpdateNode { node, expected_version, changes } => {
             node::update(state, versioned(state, *node, *expected_version)?, changes, terms)
+        }
+        Body::HandOverNodes { nodes, owner, lessee } => {
+            tenure::hand_over::decide(state, nodes, owner.as_deref(), lessee.as_deref(), terms)
         }
         Body::DeleteNode { node, expected_version } => {
             node::delete(state, versioned(state, *node, *expected_version)?)

@@ -52,6 +52,10 @@ pub(super) fn check(
         (None, _) => misplaced.map_or(Ok(()), |(node, segment)| {
             Err(refusal(node, &format!("with {segment}, {FORMER_SYSTEM}")))
         }),
+        (Some((node, conflict)), None) if hands_over(events) => {
+            let remedy = "name all nodes on that network in one `bessemer node set --keep-system`";
+            Err(refusal(node, &format!("{conflict}; or {remedy}")))
+        }
         (Some((node, conflict)), None) => Err(refusal(node, &conflict.to_string())),
         (Some((node, conflict)), Some(key)) => {
             let reason = format!("is refused because of node {}: {conflict}", node.label());
@@ -70,6 +74,10 @@ const fn moves_by_plan(body: &CommandBody) -> bool {
             | CommandBody::ReportStep { .. }
             | CommandBody::Observe { .. }
     )
+}
+
+fn hands_over(events: &[(Subject, Event)]) -> bool {
+    events.iter().any(|(_, event)| matches!(event, Event::NodeHandedOver { .. }))
 }
 
 /// `driver_info` can name the node's own service networks.

@@ -13,7 +13,6 @@ mod decision;
 mod dispatch;
 pub(crate) mod duplicates;
 mod guards;
-pub(crate) mod handover;
 mod hold;
 mod inspected_ports;
 mod inspection_rule;
@@ -34,12 +33,14 @@ mod portgroup;
 mod power;
 mod provide_and_deploy;
 pub(crate) mod provision;
+pub(crate) mod request;
 pub(crate) mod rollout;
 mod rules;
 mod site;
 mod stage;
 mod step;
 mod template;
+pub(crate) mod tenure;
 mod terms;
 mod volume;
 
@@ -55,6 +56,7 @@ use crate::model::order::Terms;
 pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     let no_terms = Terms::default();
     let terms = command.body.terms().unwrap_or(&no_terms);
+    let terms = &tenure::terms_of(state, command.body.order(), terms);
 
     command.body.check_level(state.feature_level)?;
     hold::check(state, command.body.order())?;
@@ -70,6 +72,9 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     let mut events = terms::apply(state, terms, events)?;
     events.extend(terms::confirm_preview(state, terms, &events)?);
     events.extend(occupant::cancel_deferred_orders(state, &events));
+    if state.labels_writes() {
+        tenure::complete(state, command.body.order(), terms, &mut events)?;
+    }
     invariants::check(state, command.body.order(), &events)?;
     operation::start_for_command(state, command, terms, &mut events);
     Ok(events)

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::decision::Decision;
-use super::handover::is_outsider;
 use super::{owners_ramdisk, rules};
-use crate::machine::{Event, State, Subject};
+use crate::machine::record::is_legacy;
+use crate::machine::{Event, State, Subject, legacy};
 use crate::model::ids::{NodeId, NodeName, PortId};
 use crate::model::node::{FieldChange, Node, NodeSpec, ProvisionState, StepStatus, Trigger};
 use crate::model::order::Terms;
@@ -19,6 +19,7 @@ pub(super) fn create(
     name: Option<&NodeName>,
     spec: &NodeSpec,
     ports: &[(PortId, MacAddress)],
+    terms: &Terms,
 ) -> Decision {
     if let Some(node) = state.node(id) {
         return Err(taken("id", &id.to_string(), &format!("node {}", node.label())));
@@ -34,6 +35,10 @@ pub(super) fn create(
         Subject::Node(id),
         Event::NodeCreated { name: name.cloned(), spec: Arc::new(spec.clone()) },
     )];
+    let blank = state.enrolled(id, None, Arc::default());
+    events.extend(
+        owners_ramdisk::record(state, &blank, spec, terms).map(|it| (Subject::Node(id), it)),
+    );
     let mut addresses = BTreeSet::new();
     for (port, address) in ports {
         if !addresses.insert(*address) {
@@ -68,10 +73,6 @@ pub(super) fn make_available(node: &Node) -> Decision {
     Ok(vec![(Subject::Node(node.id), change)])
 }
 
-/// The keys of `instance_info` that stay through a change of owner. Without them, a deployment
-/// could silently use another disk or boot mode.
-pub(super) const MACHINE_KEYS: [&str; 2] = ["capabilities", "root_device"];
-
 pub(super) fn update(
     state: &State,
     node: &Node,
@@ -80,16 +81,8 @@ pub(super) fn update(
 ) -> Decision {
     let mut name = node.name.clone();
     let mut spec = NodeSpec::clone(&node.spec);
-    let ends_lease =
-        state.feature_level >= FeatureLevel::BINDS_ORDERS && ends_unused_lease(node, changes);
-    let projects = projects_after(node, changes);
-    let departed = departed(state, node, &projects);
-    let is_unused = node.deployment.is_none();
-    if ends_lease || (is_unused && !departed.is_empty()) {
-        spec.instance_info.retain(|key, _| !ends_lease && MACHINE_KEYS.contains(&key.as_str()));
-        spec.instance_name.clear();
-    }
-    super::handover::withdraw_request(state, node, &projects, &mut spec);
+    let ends_allocation =
+        is_legacy(state.feature_level) && legacy::end_tenancy(state, node, changes, &mut spec);
     for key in owners_ramdisk::ended_keys(state, node, changes) {
         spec.driver_info.remove(key);
     }
@@ -119,13 +112,6 @@ pub(super) fn update(
     }
 
     let warning = owners_ramdisk::record(state, node, &spec, terms);
-    let has_new_owner = state.feature_level >= FeatureLevel::ISOLATES_TENANTS
-        && !["", &node.spec.owner].contains(&spec.owner.as_str());
-    let holder = node.allocation.and_then(|id| state.allocation(id)).map(|it| &it.spec.owner);
-    let ends_allocation = holder.is_some_and(|it| {
-        let has_lost_node = departed.contains(it) || (has_new_owner && is_outsider(&spec, it));
-        (ends_lease && *it == node.spec.lessee) || (is_unused && has_lost_node)
-    });
     let mut events =
         vec![(Subject::Node(node.id), Event::NodeUpdated { name, spec: Arc::new(spec) })];
     events.extend(warning.map(|event| (Subject::Node(node.id), event)));
@@ -133,34 +119,6 @@ pub(super) fn update(
         events.extend(super::allocation::released(node));
     }
     Ok(events)
-}
-
-/// Whether the changes end the lease of an undeployed node. The next lessee must not inherit its
-/// `instance_info` and allocation. On a deployed node, undeploying clears them.
-fn ends_unused_lease(node: &Node, changes: &[FieldChange]) -> bool {
-    let lessee = &node.spec.lessee;
-    let is_changed =
-        changes.iter().any(|it| matches!(it, FieldChange::Lessee(new) if new != lessee));
-    is_changed && !lessee.is_empty() && node.deployment.is_none()
-}
-
-/// A spec that has only the owner and the lessee after the changes.
-fn projects_after(node: &Node, changes: &[FieldChange]) -> NodeSpec {
-    let mut projects = NodeSpec {
-        owner: node.spec.owner.clone(),
-        lessee: node.spec.lessee.clone(),
-        ..NodeSpec::default()
-    };
-    let is_project =
-        |it: &&FieldChange| matches!(it, FieldChange::Owner(_) | FieldChange::Lessee(_));
-    changes.iter().filter(is_project).for_each(|change| change.apply(&mut None, &mut projects));
-    projects
-}
-
-/// From feature level 7, the projects that lose the node.
-fn departed(state: &State, node: &Node, projects: &NodeSpec) -> Vec<String> {
-    let isolates = state.feature_level >= FeatureLevel::ISOLATES_TENANTS;
-    node.spec.departed(projects).filter(|_| isolates).map(str::to_owned).collect()
 }
 
 /// Ironic's rule: a node in a stable state can be deleted if it has no deployment or is in

@@ -74,7 +74,8 @@ pub(super) fn start(
     let previewed = is_previewed.then(|| previewed_work::of_order(state, events)).flatten();
     let rights = rollout.is_none().then(|| sources::of_order(state, node, &kind, terms, events));
     let rights = rights.flatten();
-    let order = Order { id, kind, rollout, deployment, replaces, reset, previewed, rights };
+    let labels = terms.labels.clone().filter(|it| !it.request.is_empty() && deployment.is_some());
+    let order = Order { id, kind, rollout, deployment, replaces, reset, previewed, rights, labels };
     events.insert(0, (Subject::Node(node), Event::OperationStarted { order: Box::new(order) }));
 }
 

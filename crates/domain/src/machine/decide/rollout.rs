@@ -8,7 +8,7 @@ use super::{conductor, occupant, operation, provision};
 use crate::machine::rules::rollout::{Next, due_check, next_move, node_result, stages};
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{ConductorId, Incarnation, NodeId, PlanId, RolloutId};
-use crate::model::node::Node;
+use crate::model::node::{Node, Verb};
 use crate::model::operation::OperationKind;
 use crate::model::order::Terms;
 use crate::model::rollout::{
@@ -237,6 +237,8 @@ pub(crate) fn turn(
 ) -> Decision {
     let RolloutSpec { verb, deployment, .. } = spec;
     let node = known(state, id)?;
+    let rebuild = super::tenure::terms_of_rebuild(state, node, Some(deployment), terms);
+    let terms = if *verb == Verb::Rebuild { &rebuild } else { terms };
     let events = provision::deploy_in_turn(state, origin.0, node, *verb, deployment, terms)?;
     let events = events.into_iter().map(|event| (Subject::Node(id), event)).collect();
     if state.feature_level < FeatureLevel::BINDS_ORDERS {

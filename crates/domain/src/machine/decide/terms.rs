@@ -58,7 +58,9 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
             if starts_anew {
                 continue;
             }
-            if let message @ Some(_) = state.handover_warning(node, deployment) {
+            if let message @ Some(_) =
+                state.tenancy(node).handover_warning(state, node, deployment, terms)
+            {
                 let event = Event::WarningChanged { topic: Topic::Handover, message };
                 added.push((subject.clone(), event));
             }

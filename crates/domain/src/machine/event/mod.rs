@@ -34,6 +34,7 @@ use crate::model::progress::Checkpoint;
 use crate::model::rollout::{RolloutPlan, RolloutSpec, Standing};
 use crate::model::site::SiteChange;
 use crate::model::template::TemplateSpec;
+use crate::model::tenure::{Item, Tenure, Transfer};
 use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
 use crate::model::{FeatureLevel, Revision, Timestamp, Topic};
 
@@ -725,6 +726,26 @@ pub enum Event {
     VifDetached {
         /// The UUID of the Neutron port.
         id: String,
+    },
+    /// Items of the node were written or removed.
+    #[serde(rename = "node.labelled")]
+    NodeLabelled {
+        /// The items.
+        items: Vec<Item>,
+        /// The tenure that they belong to. Unset for items that are removed, or are no tenant's.
+        tenure: Option<Tenure>,
+    },
+    /// Items of the node have passed from one tenure to another.
+    #[serde(rename = "node.handed_over")]
+    NodeHandedOver {
+        /// The changes of labels, which all apply at once.
+        transfers: Vec<Transfer>,
+    },
+    /// A lease was bound to the node's deployment, or released from it.
+    #[serde(rename = "node.automatic_lessee_changed")]
+    AutomaticLesseeChanged {
+        /// The project whose lease ends with the deployment, if any.
+        project: Option<String>,
     },
     /// An order was accepted. Its deployment and its steps are in the events that follow.
     #[serde(rename = "node.operation_started")]

@@ -132,9 +132,11 @@ impl State {
                 }
             }
             if is_legacy(self.feature_level) && !is_legacy(*to) {
-                let converted = self.nodes().map(|it| (it.id, legacy::convert(self, it)));
-                for (id, storage) in converted.collect::<Vec<_>>() {
-                    self.records[&id].replace_storage(storage);
+                let converted = self.nodes().map(|it| {
+                    (it.id, legacy::convert(self, it), legacy::convert_tenancy(self, it))
+                });
+                for (id, storage, (tenures, network)) in converted.collect::<Vec<_>>() {
+                    self.records[&id].replace_legacy(storage, tenures, network);
                 }
             }
             self.feature_level = *to;

@@ -1,7 +1,8 @@
-//! The rules of feature levels 1 to 7 for a machine's disks and its system.
+//! The rules of feature levels 1 to 7 for a machine's disks, its system and its tenants.
 //!
-//! Their logs must replay byte for byte, so nothing here may change. `Parts::storage` chooses
-//! between these rules and today's, and [`convert`] converts a record when the level rises.
+//! Their logs must replay byte for byte, so nothing here may change. `is_legacy` chooses between
+//! these rules and today's. [`convert`] and [`convert_tenancy`] convert a record when the level
+//! rises.
 #![expect(clippy::wildcard_enum_match_arm, reason = "a fold ignores the events of other subjects")]
 
 mod conversion;
@@ -9,11 +10,13 @@ mod disks;
 mod interruption;
 mod root_disk;
 mod system;
+mod tenancy;
 
 pub(crate) use self::conversion::{convert, lost_disk};
 pub(crate) use self::disks::Disks;
 pub(crate) use self::interruption::Interruption;
 pub(crate) use self::system::{Previous, Replaced, System};
+pub(crate) use self::tenancy::{EarlierUsers, Tenancy, convert_tenancy, end_tenancy};
 use crate::machine::record::{DiskFacts, NodeChange, StorageRecord};
 use crate::machine::rules::system::System as IntactSystem;
 use crate::machine::{BootSettings, Hold, State};

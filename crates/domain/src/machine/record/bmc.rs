@@ -2,7 +2,6 @@
 //! boot settings and health in `machine`.
 
 use super::NodeChange;
-use super::tenancy::Tenancy;
 use crate::machine::{Event, Hold};
 use crate::model::FeatureLevel;
 use crate::model::node::{
@@ -13,7 +12,7 @@ use crate::model::node::{
 pub(super) fn fold(
     node: &mut Node,
     hold: Option<&Hold>,
-    tenancy: &Tenancy,
+    has_remains: bool,
     change: &NodeChange<'_>,
 ) {
     let at = change.at();
@@ -53,8 +52,8 @@ pub(super) fn fold(
                 free_drive(node, change);
             }
         }
-        // A medium ends with its project, because a node can become available without a plan.
-        Event::NodeUpdated { spec, .. } if change.level >= FeatureLevel::ISOLATES_TENANTS => {
+        // A medium ends with its project. From level 8, the sweep requests that.
+        Event::NodeUpdated { spec, .. } if change.level == FeatureLevel::ISOLATES_TENANTS => {
             let has_left = node.spec.departed(spec).next().is_some();
             if has_left && node.deployment.is_none() && node.management.has_medium() {
                 free_drive(node, change);
@@ -62,7 +61,7 @@ pub(super) fn fold(
         }
         // An earlier detach may have failed.
         Event::ProvisionStateChanged { to: ProvisionState::Available, .. }
-            if tenancy.uncleaned.is_some() && node.management.has_medium() =>
+            if has_remains && node.management.has_medium() =>
         {
             free_drive(node, change);
         }

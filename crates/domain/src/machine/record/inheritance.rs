@@ -5,17 +5,15 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::NodeChange;
-use super::tenancy::Tenancy;
+use super::{NodeChange, Tenures, is_legacy};
 use crate::machine::Event;
+use crate::machine::legacy::Tenancy;
 use crate::model::FeatureLevel;
 use crate::model::node::{
     DeployInterface, Deployment, Node, PlanKind, ProvisionState, Step, Trigger,
 };
-use crate::model::order::Part;
-
-/// The parts that can hold a tenant's keys and data.
-const PRIVATE_PARTS: [Part; 3] = [Part::ConfigDrive, Part::DeploySteps, Part::Options];
+use crate::model::order::{PRIVATE_PARTS, Part};
+use crate::model::tenure::Item;
 
 /// The names are stored.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -44,7 +42,7 @@ impl Inheritance {
         &mut self,
         node: &Node,
         ended: Option<Box<Deployment>>,
-        tenancy: &Tenancy,
+        (tenancy, tenures): (&Tenancy, &Tenures),
         change: &NodeChange<'_>,
     ) {
         if change.level < FeatureLevel::RECORDS_SYSTEMS {
@@ -63,6 +61,7 @@ impl Inheritance {
                 self.earlier = Some(ended);
                 self.replace(PRIVATE_PARTS.into_iter().filter(|_| predates_lease), own);
             }
+            self.separate(tenures, own);
         }
         let deploys = node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Deploy);
         match change.event() {
@@ -79,7 +78,9 @@ impl Inheritance {
                     self.earlier.get_or_insert_with(|| own.clone());
                 }
             }
-            Event::NodeUpdated { spec, .. } if spec.lessee != node.spec.lessee => {
+            Event::NodeUpdated { spec, .. }
+                if is_legacy(change.level) && spec.lessee != node.spec.lessee =>
+            {
                 self.replace(PRIVATE_PARTS, own);
             }
             Event::ProvisionStateChanged { to: ProvisionState::Active, trigger, .. } => {
@@ -88,6 +89,7 @@ impl Inheritance {
                     self.earlier = None;
                     self.preserves_ephemeral = false;
                 } else if deploys && *trigger == Trigger::Done {
+                    self.separate(tenures, own);
                     self.carry_through(reset, own);
                 }
             }
@@ -101,9 +103,21 @@ impl Inheritance {
                 {
                     parts.remove(&Part::RootDisk);
                 }
+                self.separate(tenures, own);
                 self.replace(parts, own);
             }
             _ => {}
+        }
+    }
+
+    /// The deployments of two tenures are never mixed: the later one keeps only the root disk.
+    fn separate(&mut self, tenures: &Tenures, own: &Deployment) {
+        let label = |it: &Deployment| {
+            [Item::Deployment(it.id), Item::System(it.id)].map(|it| tenures.label(&it))
+        };
+        if let Some(earlier) = self.earlier.as_deref_mut().filter(|it| label(it) != label(own)) {
+            let replaced = std::mem::replace(earlier, own.clone());
+            earlier.take_part(Part::RootDisk, &replaced);
         }
     }
 

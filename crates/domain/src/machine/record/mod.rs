@@ -14,6 +14,7 @@ pub(crate) mod disks;
 mod erasure;
 mod faults;
 mod firmware;
+mod history;
 mod hold;
 mod identity;
 mod inheritance;
@@ -24,7 +25,7 @@ mod source_rights;
 mod storage;
 mod stored;
 pub(crate) mod system;
-mod tenancy;
+pub(crate) mod tenures;
 mod warnings;
 mod work;
 
@@ -32,6 +33,7 @@ use std::sync::Arc;
 
 use crate::machine::legacy;
 use crate::model::ids::{NodeId, NodeName};
+use crate::model::network::Attachment;
 use crate::model::node::{Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState};
 use crate::model::{EventHash, FeatureLevel, Timestamp};
 
@@ -42,7 +44,7 @@ pub use self::hold::Hold;
 pub(crate) use self::parts::{Parts, is_legacy};
 pub(crate) use self::storage::{DiskFacts, Storage, StorageRecord};
 pub use self::stored::StoredParts;
-pub(crate) use self::tenancy::keeps_drive;
+pub(crate) use self::tenures::Tenures;
 pub(crate) use self::work::StepProgress;
 
 /// Everything that is recorded about a node.
@@ -137,12 +139,20 @@ impl NodeRecord {
     }
 
     /// Replaces the record of the levels below 8 by its conversion.
-    pub(crate) fn replace_storage(&mut self, storage: Storage) {
-        if self.parts.is_some() || storage != Storage::default() {
+    pub(crate) fn replace_legacy(
+        &mut self,
+        storage: Storage,
+        tenures: Tenures,
+        network: Attachment,
+    ) {
+        if self.parts.is_some() || storage != Storage::default() || !tenures.is_empty() {
             let parts = Arc::make_mut(self.parts.get_or_insert_default());
             parts.released_view.take();
             parts.legacy = legacy::Storage::default();
+            parts.tenancy = legacy::Tenancy::default();
             parts.current = storage;
+            parts.tenures = tenures;
+            parts.network = network;
         }
     }
 

@@ -3,8 +3,9 @@
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::FeatureLevel;
-use crate::model::network::{Attachment, Move, Placement};
+use crate::model::network::{Attachment, Move, NetworkUser, Placement};
 use crate::model::node::{Node, ProvisionState};
+use crate::model::tenure::{Item, Transfer};
 
 pub(super) fn fold(attachment: &mut Attachment, node: &Node, change: &NodeChange<'_>) {
     let isolates = change.level >= FeatureLevel::ISOLATES_TENANTS;
@@ -37,7 +38,8 @@ pub(super) fn fold(attachment: &mut Attachment, node: &Node, change: &NodeChange
         }
         // The VIFs that a tenant was handed stay that tenant's.
         Event::NodeUpdated { spec, .. }
-            if isolates && (&spec.owner, &spec.lessee) != (&node.spec.owner, &node.spec.lessee) =>
+            if change.level == FeatureLevel::ISOLATES_TENANTS
+                && (&spec.owner, &spec.lessee) != (&node.spec.owner, &node.spec.lessee) =>
         {
             for vif in &mut attachment.vifs {
                 if vif.project.is_empty() || vif.project == node.spec.owner {
@@ -45,6 +47,7 @@ pub(super) fn fold(attachment: &mut Attachment, node: &Node, change: &NodeChange
                 }
             }
         }
+        Event::NodeHandedOver { transfers } => transfer(attachment, transfers),
         _ => {}
     }
 }
@@ -52,4 +55,28 @@ pub(super) fn fold(attachment: &mut Attachment, node: &Node, change: &NodeChange
 fn forget_ports(attachment: &mut Attachment) {
     *attachment =
         Attachment { vifs: std::mem::take(&mut attachment.vifs), ..Attachment::default() };
+}
+
+/// The networks that are in effect go with their system.
+fn transfer(attachment: &mut Attachment, transfers: &[Transfer]) {
+    let rename = |project: &mut String| {
+        let has_system = |it: &&Transfer| it.items.iter().any(|it| matches!(it, Item::System(_)));
+        let mut moved = transfers.iter().filter(has_system);
+        if let Some(transfer) = moved.find(|it| it.from.tenant.name() == project) {
+            transfer.to.tenant.name().clone_into(project);
+        }
+    };
+    let usages = attachment.placements_mut().filter_map(|it| it.usage.as_mut());
+    usages.for_each(|it| rename(&mut it.project));
+    for reset in attachment.pending.iter_mut().flat_map(|it| &mut it.resets) {
+        if let Some(NetworkUser::Project(project)) = &mut reset.user {
+            rename(project);
+        }
+    }
+    for vif in &mut attachment.vifs {
+        let item = Item::Vif(vif.id.clone());
+        if let Some(transfer) = transfers.iter().find(|it| it.items.contains(&item)) {
+            transfer.to.tenant.name().clone_into(&mut vif.project);
+        }
+    }
 }

@@ -8,14 +8,16 @@ use super::firmware::FirmwareUpdates;
 use super::identity::Identity;
 use super::inheritance::Inheritance;
 use super::source_rights::{self, RightsById};
-use super::tenancy::Tenancy;
+use super::tenures::{Tenures, deployments};
 use super::warnings::{self, Warnings};
 use super::work::Work;
 use super::{NodeChange, StepProgress, Storage, StorageRecord, bmc, faults, hold, network};
+use crate::machine::rules::tenancy::TenancyRecord;
 use crate::machine::{Event, Hold, StoredParts, legacy};
 use crate::model::FeatureLevel;
+use crate::model::ids::CommandId;
 use crate::model::network::Attachment;
-use crate::model::node::Node;
+use crate::model::node::{Node, PlanKind};
 
 /// The private parts of a node's record.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -29,7 +31,9 @@ pub(crate) struct Parts {
     pub(crate) is_power_from_backup: bool,
     pub(crate) firmware: FirmwareUpdates,
     pub(crate) network: Attachment,
-    pub(crate) tenancy: Tenancy,
+    /// Of this and `tenures`, one is empty; see [`Self::tenancy`].
+    pub(crate) tenancy: legacy::Tenancy,
+    pub(crate) tenures: Tenures,
     pub(crate) source_rights: RightsById,
     pub(crate) erasure: Erasures,
     pub(crate) work: Work,
@@ -59,28 +63,68 @@ impl Parts {
         if is_legacy(level) { &mut self.legacy } else { &mut self.current }
     }
 
-    /// A subject that reads another one comes before it.
+    /// The record of the tenants, by the rules of this level.
+    pub(crate) fn tenancy(&self, level: FeatureLevel) -> &dyn TenancyRecord {
+        if is_legacy(level) { &self.tenancy } else { &self.tenures }
+    }
+
+    /// The deployments whose requests are recorded: the node's, the intact one, and the one from
+    /// which a rebuild inherits.
+    pub(crate) fn requests(&self, node: &Node, level: FeatureLevel) -> [Option<CommandId>; 3] {
+        let intact = self.storage(level).intact(node).map(|it| it.deployment);
+        let earlier = self.inheritance.earlier.as_deref();
+        [node.deployment.as_deref(), intact, earlier].map(|it| it.map(|it| it.id))
+    }
+
     pub(super) fn fold(&mut self, node: &mut Node, change: &NodeChange<'_>) {
+        if is_legacy(change.level) {
+            self.tenancy.fold(node, self.legacy.previous_deployment(), change);
+            return self.fold_subjects(node, change);
+        }
+        let previous = self.current.previous_deployment();
+        // A deployment that waits for a cleaning, or leaves another intact, has written nothing.
+        let waits = node
+            .plan
+            .as_ref()
+            .is_some_and(|it| [PlanKind::Clean, PlanKind::Stage].contains(&it.kind));
+        let written = deployments(node, previous).next().filter(|_| !waits);
+        self.tenures.fold(node, change);
+        self.fold_subjects(node, change);
+        let mut held = deployments(node, self.current.previous_deployment());
+        self.tenures.finish(node, written.filter(|id| held.all(|it| it != *id)), change);
+        // The label of a deployment arrives before the deployment.
+        if !matches!(change.event(), Event::OperationStarted { .. }) {
+            self.tenures.forget(node, &self.requests(node, change.level));
+        }
+    }
+
+    /// A subject that reads another one comes before it.
+    fn fold_subjects(&mut self, node: &mut Node, change: &NodeChange<'_>) {
         let storage: &mut dyn StorageRecord =
             if is_legacy(change.level) { &mut self.legacy } else { &mut self.current };
-        self.tenancy.fold(node, storage.previous_deployment(), change);
         source_rights::fold(&mut self.source_rights, node, storage.previous_deployment(), change);
         self.firmware.fold(node, &self.work.step_notes, change);
         warnings::fold(&mut self.warnings, node, change);
         let ended = storage.fold(node, self.hold.as_ref(), change);
-        self.inheritance.fold(node, ended, &self.tenancy, change);
+        self.inheritance.fold(node, ended, (&self.tenancy, &self.tenures), change);
         self.agent.fold(node, self.hold.as_ref(), &mut self.warnings, change);
         faults::fold(node, change);
-        bmc::fold(node, self.hold.as_ref(), &self.tenancy, change);
+        let has_remains = self.tenancy(change.level).has_remains(node);
+        bmc::fold(node, self.hold.as_ref(), has_remains, change);
         super::power::fold(&mut self.is_power_from_backup, change);
         self.identity.fold(node, change);
         network::fold(&mut self.network, node, change);
         self.erasure.fold(change);
         hold::fold(&mut self.hold, change);
         self.work.fold(node, change);
-        if let Event::NodeUpdated { name, spec } = change.event() {
-            node.name.clone_from(name);
-            node.spec = Arc::clone(spec);
+        match change.event() {
+            Event::NodeAllocated { allocation } => node.allocation = Some(*allocation),
+            Event::NodeReturned {} => node.allocation = None,
+            Event::NodeUpdated { name, spec } => {
+                node.name.clone_from(name);
+                node.spec = Arc::clone(spec);
+            }
+            _ => {}
         }
     }
 }
@@ -99,6 +143,7 @@ impl Parts {
             firmware: FirmwareUpdates { may_be_running, installed },
             network,
             tenancy,
+            tenures,
             source_rights,
             erasure: Erasures { last, ordered_by },
             work: Work { progress: _, step_notes, inspected_at },
@@ -120,6 +165,7 @@ impl Parts {
             inspected_at,
             network,
             handover: tenancy,
+            tenures,
             inheritance,
             duplicate,
             moved_to,
@@ -160,6 +206,7 @@ impl Parts {
             },
             network: stored.network,
             tenancy: stored.handover,
+            tenures: stored.tenures,
             source_rights: stored.source_rights,
             erasure: Erasures { last: stored.last_erasure, ordered_by: stored.cleaning_ordered_by },
             work: Work {

@@ -8,6 +8,7 @@ use crate::machine::Event;
 use crate::model::ids::CommandId;
 use crate::model::node::{Deployment, Node};
 use crate::model::operation::SourceRights;
+use crate::model::tenure::{Item, Party};
 
 /// The key is the id of a deployment, or of a plan that has none.
 pub(crate) type RightsById = BTreeMap<CommandId, SourceRights>;
@@ -18,6 +19,15 @@ pub(super) fn fold(
     previous: Option<&Deployment>,
     change: &NodeChange<'_>,
 ) {
+    if let Event::NodeHandedOver { transfers } = change.event() {
+        for (id, own) in &mut *rights {
+            let mut moved = transfers.iter().filter(|it| it.items.contains(&Item::Deployment(*id)));
+            let heir = moved.find(|it| it.from.tenant.is(&own.project)).map(|it| &it.to.tenant);
+            if let Some(Party::Project(heir)) = heir {
+                own.project.clone_from(heir);
+            }
+        }
+    }
     let Event::OperationStarted { order } = change.event() else { return };
     let deployments = node.deployment.as_deref().into_iter().chain(previous).map(|it| it.id);
     let needed: Vec<_> = deployments.chain(node.current_step().map(|it| it.0.id)).collect();

@@ -12,9 +12,9 @@ use super::disks::Disks;
 use super::inheritance::Inheritance;
 use super::source_rights::RightsById;
 use super::system::System;
-use super::tenancy::Tenancy;
+use super::tenures::Tenures;
 use crate::machine::Hold;
-use crate::machine::legacy::{self, Interruption, Previous, Replaced};
+use crate::machine::legacy::{self, Interruption, Previous, Replaced, Tenancy};
 use crate::model::disks::Hints;
 use crate::model::erasure::ChainedReport;
 use crate::model::ids::{CommandId, NodeId};
@@ -145,6 +145,9 @@ pub struct StoredParts {
     /// The controller volume with `is_root_volume`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) root_volume: Option<Box<RootVolume>>,
+    /// The labels of the node's items, from feature level 8.
+    #[serde(skip_serializing_if = "Tenures::is_empty")]
+    pub(super) tenures: Tenures,
 }
 
 /// Converts a record to its stored fields and back. The pattern has no `..`, so a new field does

@@ -102,6 +102,15 @@ impl State {
             (Some(AllocationCondition::Is(wanted)), own) if own != Some(wanted) => {
                 Err(format!("is not the node of allocation {}", self.allocation_label(wanted)))
             }
+            (Some(AllocationCondition::Is(wanted)), _)
+                if self.has_foreign_allocation(node)
+                    && self.user_of(node) == node.spec.tenant() =>
+            {
+                Err(format!(
+                    "has gone to another project than that of allocation {}; delete the allocation",
+                    self.allocation_label(wanted)
+                ))
+            }
             _ => Ok(()),
         }
     }

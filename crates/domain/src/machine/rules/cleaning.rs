@@ -174,7 +174,7 @@ pub(crate) fn is_cleaned(state: &State, node: &Node) -> bool {
         .iter()
         .all(|interface| *interface == DeployInterface::Noop);
     node.spec.automated_clean.unwrap_or_else(|| state.automated_clean())
-        && (!is_managed_externally || state.parts(node.id).tenancy.has_unfinished_cleaning)
+        && (!is_managed_externally || state.tenancy(node).is_cleaning_due())
         && state.has_cleaning_steps(node)
 }
 

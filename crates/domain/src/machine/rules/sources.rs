@@ -66,7 +66,10 @@ impl CommandBody {
             self.order(),
             Self::Provision { .. } | Self::ProvideAndDeploy { .. } | Self::StageImage { .. }
         );
-        let is_update = matches!(self, Self::UpdateNode { .. });
+        let is_update = matches!(
+            self.order(),
+            Self::CreateNode { .. } | Self::UpdateNode { .. } | Self::HandOverNodes { .. }
+        );
         if !(is_order || is_update) || project.is_none() || level < FeatureLevel::ISOLATES_TENANTS {
             return self;
         }

@@ -30,6 +30,16 @@ impl State {
         self.records.get(&id).map(|record| &record.node)
     }
 
+    /// The node that an enrollment would create now.
+    pub(crate) fn enrolled(
+        &self,
+        id: NodeId,
+        name: Option<NodeName>,
+        spec: Arc<NodeSpec>,
+    ) -> Arc<Node> {
+        NodeRecord::new(id, name, spec, self.now()).node
+    }
+
     /// A node by name.
     #[must_use]
     pub fn node_by_name(&self, name: &NodeName) -> Option<&Node> {

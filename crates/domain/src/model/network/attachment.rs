@@ -223,6 +223,10 @@ impl Attachment {
         self.pending.as_ref().map(|it| &it.target).or(self.applied.as_ref())
     }
 
+    pub(crate) fn placements_mut(&mut self) -> impl Iterator<Item = &mut Placement> {
+        self.applied.iter_mut().chain(self.pending.iter_mut().map(|it| &mut it.target))
+    }
+
     /// Every setting that may be in effect.
     pub(crate) fn possible(&self) -> impl Iterator<Item = (&Binding, bool)> {
         let applied = self.applied.iter().flat_map(|it| &it.bindings).map(|it| (it, true));

@@ -142,6 +142,13 @@ impl Management {
         self.virtual_media.is_some() || self.requests.iter().any(attaches)
     }
 
+    /// Whether a medium is attached once the pending requests have succeeded.
+    #[must_use]
+    pub fn keeps_medium(&self) -> bool {
+        let detach = ManagementChange::VirtualMedia(None);
+        self.has_medium() && self.requests.iter().all(|it| it.change != detach)
+    }
+
     /// Requests a detach if media is attached or about to be: other work needs the drive, and the
     /// machine's next user must not find the image.
     pub(crate) fn free_drive(&mut self, now: Timestamp) {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Content, Expectation};
 use crate::model::Invalid;
 use crate::model::ids::{AllocationId, CommandId};
+use crate::model::tenure::InheritedLabels;
 
 /// What an order is bound to.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -46,6 +47,19 @@ pub struct Terms {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]
     pub project: Option<String>,
+    /// From feature level 8, the labels of a deployment that the member has completed from older
+    /// parts. Empty if it has inherited nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(skip))]
+    pub labels: Option<InheritedLabels>,
+    /// From feature level 8, whether an update only seals its values again, and so is no write.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, schemars(skip))]
+    pub keeps_labels: bool,
+    /// From feature level 8, whether the lease of a new or updated node ends with its deployment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(skip))]
+    pub automatic_lessee: Option<bool>,
 }
 
 /// A condition on the allocation of an order's node.

@@ -10,8 +10,13 @@ const ANY: &str = "*";
 /// The value of `projects.deploy_interfaces` that lets an owner choose its nodes' deploy ramdisk.
 pub(crate) const DEPLOY_RAMDISK: &str = "deploy_ramdisk";
 
+/// The values of `projects.hardware`.
+pub(crate) const ENROLL: &str = "enroll";
+pub(crate) const PORT_ADDRESS: &str = "port_address";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum GrantKind {
+    Hardware,
     Interface,
     Source,
     Step,
@@ -24,6 +29,7 @@ impl GrantKind {
             !text.is_empty() && text.chars().all(|it| it.is_alphanumeric() || others.contains(it))
         };
         let is_valid = match self {
+            Self::Hardware => [ENROLL, PORT_ADDRESS].contains(&value),
             Self::Interface => value == DEPLOY_RAMDISK || value.parse::<DeployInterface>().is_ok(),
             Self::Source => is_prefix(value),
             Self::Step => {
@@ -38,6 +44,7 @@ impl GrantKind {
 
     pub(super) const fn expected(self) -> &'static str {
         match self {
+            Self::Hardware => "a list of PROJECT:RIGHT, such as red:enroll,*:port_address",
             Self::Interface => {
                 "a list of PROJECT:INTERFACE, such as red:bootc,*:anaconda,red:deploy_ramdisk"
             }

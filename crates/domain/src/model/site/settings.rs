@@ -168,6 +168,12 @@ settings! {
     PROJECT_STEPS<String>: "projects.steps" = OFF, Kind::Grants(GrantKind::Step);
     /// The URLs that projects may fetch with the site's logins, as PROJECT:PREFIX; `*` matches all.
     PROJECT_SOURCES<String>: "projects.sources" = OFF, Kind::Grants(GrantKind::Source);
+    /// The rights of projects' admins, as PROJECT:enroll or PROJECT:port_address; `*` matches all.
+    PROJECT_HARDWARE<String>: "projects.hardware" = OFF, Kind::Grants(GrantKind::Hardware);
+    /// The deployment slots of each conductor that one project must leave to the others.
+    RESERVED_SLOTS<usize>: "projects.reserved_slots" = "0", Kind::Number(0, 100_000);
+    /// Whether a deployment makes `instance_info.project_id` the lessee, until it is undeployed.
+    AUTOMATIC_LESSEE<bool>: "automatic_lessee" = "false", Kind::Boolean;
     /// The download source of deployments that set none.
     DOWNLOAD_SOURCE<ImageDownloadSource>: "agent.image_download_source" = "local", Kind::DownloadSource;
     /// Kernel parameters for nodes that boot their own `deploy_ramdisk` by iPXE.
@@ -275,6 +281,10 @@ pub const NEEDING_LEVEL_7: [&str; 10] = [
     BACKUP_S3_URL.name,
     BACKUP_S3_REGION.name,
 ];
+
+/// The settings that services below feature level 8 would ignore.
+pub const NEEDING_LEVEL_8: [&str; 3] =
+    [PROJECT_HARDWARE.name, RESERVED_SLOTS.name, AUTOMATIC_LESSEE.name];
 
 /// The settings that bound a host's storage. A new site gets them, and `doctor` recommends them to
 /// an older one.

@@ -1,7 +1,7 @@
 //! The commands that a project may give for its nodes.
 
 use super::{
-    Refusal, check_cleaned, check_own_deployment, check_own_system, check_owner, check_released,
+    Refusal, View, check_cleaned, check_own_system, check_owner, check_released, check_replacement,
     denied, grants, is_seen,
 };
 use crate::machine::{CommandBody, ProvisionVerb, State};
@@ -11,9 +11,11 @@ use crate::model::node::{
     DeployInterface, FieldChange, ManagementChange, Node, NodeSpec, PowerState, PowerTarget,
     ProvisionState,
 };
+use crate::model::order::PRIVATE_PARTS;
+use crate::model::tenure::Item;
 use crate::model::{FeatureLevel, Rejection};
 
-const NEEDS_ALL_NODES: &str = "that requires access to all nodes";
+pub(super) const NEEDS_ALL_NODES: &str = "that requires access to all nodes";
 
 /// The keys of `driver_info` that select the site's keys, files, cleaning or control.
 const SITE_KEYS: [&str; 5] = [
@@ -35,13 +37,7 @@ pub fn check_change(
     body: &CommandBody,
 ) -> Result<(), Refusal> {
     let Some(name) = project else { return Ok(()) };
-    let missing = || {
-        Refusal::Rejected(Rejection::NotFound {
-            kind: "node".to_owned(),
-            reference: node.to_string(),
-        })
-    };
-    let node = state.node(node).filter(|node| is_seen(project, node)).ok_or_else(missing)?;
+    let node = seen_node(name, state, node)?;
     check_released(project, state, node)?;
     if reaches_disks(body.order()) || starts_medium(node, body.order()) {
         check_cleaned(project, state, node)?;
@@ -58,6 +54,19 @@ pub fn check_change(
         return Err(denied(project, "adopt", node, reason));
     }
     grants::check_order(name, state, node, body)
+}
+
+pub(super) fn seen_node<'a>(
+    project: &str,
+    state: &'a State,
+    id: NodeId,
+) -> Result<&'a Node, Refusal> {
+    state.node(id).filter(|node| is_seen(Some(project), node)).ok_or_else(|| {
+        Refusal::Rejected(Rejection::NotFound {
+            kind: "node".to_owned(),
+            reference: id.to_string(),
+        })
+    })
 }
 
 /// Checks that the project is the node's owner or its system's user, as the command requires.
@@ -82,7 +91,12 @@ fn check_relation(
             ..
         }
         | CommandBody::ProvideAndDeploy { .. } => {
-            check_own_deployment(project, state, node)?;
+            check_replacement(
+                project,
+                state,
+                node,
+                inherits(View::new(project, state, node), body),
+            )?;
             // From `manageable`, the order cleans the node first.
             if node.provision.state == ProvisionState::Manageable && !state.needs_power_off(node) {
                 return Ok(());
@@ -101,23 +115,59 @@ fn check_relation(
         | CommandBody::DetachVif { .. } => check_own_system(project, state, node),
         CommandBody::SetMaintenance { .. } => as_owner("set the maintenance of"),
         CommandBody::StageImage { .. } => as_owner("stage an image on"),
-        CommandBody::UpdateNode { changes, .. } if changes.iter().all(is_of_instance) => {
-            check_own_system(project, state, node)
+        CommandBody::HandOverNodes { owner, .. } => {
+            as_user("hand over")?;
+            match owner.iter().all(|it| it == name) {
+                true => Ok(()),
+                false => Err(denied(project, "change the owner of", node, NEEDS_ALL_NODES)),
+            }
         }
         CommandBody::UpdateNode { changes, .. } => {
-            as_owner("change more than the instance_info of")?;
-            check_update(name, state, node, changes)
+            let mut spec = NodeSpec::clone(&node.spec);
+            changes.iter().for_each(|change| change.apply(&mut None, &mut spec));
+            let marks_lease = body.terms().is_some_and(|it| it.automatic_lessee.is_some());
+            let is_note = |it| is_of_extra(it) && name != node.spec.owner && state.labels_writes();
+            if !marks_lease && changes.iter().all(|it| is_of_instance(it) || is_note(it)) {
+                check_own_system(project, state, node)?;
+                return check_notes(name, state, node, &spec);
+            }
+            as_owner("change more than the instance_info and extra of")?;
+            check_update(name, state, node, &spec)
         }
         _ => Err(denied(project, body.name(), node, NEEDS_ALL_NODES)),
     }
 }
 
-/// Whether the command lets its caller use what is on the disks of a node without a deployment.
+/// Whether the order is completed from a deployment, other than by repeating the caller's own.
+fn inherits(view: View<'_, '_>, body: &CommandBody) -> bool {
+    let CommandBody::Provision { verb: ProvisionVerb::Rebuild(spec), .. } = body.order() else {
+        return false;
+    };
+    let keeps = |part| body.terms().is_none_or(|it| it.keeps(part));
+    if spec.is_some() { PRIVATE_PARTS.into_iter().any(keeps) } else { view.hides_deployment() }
+}
+
+/// A lessee's keys end with its lease, so it cannot take those of the owner or an operator.
+fn check_notes(name: &str, state: &State, node: &Node, spec: &NodeSpec) -> Result<(), Refusal> {
+    let mut changed = node.spec.extra.iter().filter(|(key, it)| spec.extra.get(*key) != Some(it));
+    let taken = changed.find(|(key, _)| state.label(node, &Item::Extra((*key).clone())).is_empty());
+    taken.map_or(Ok(()), |(key, _)| {
+        let reason = "the owner or an operator has set it; keep it, and use another key";
+        Err(denied(Some(name), &format!("change extra.{key} of"), node, reason))
+    })
+}
+
+/// Whether the command lets its caller use what is on the disks.
 const fn reaches_disks(body: &CommandBody) -> bool {
     matches!(
         body,
-        CommandBody::Provision { verb: ProvisionVerb::Adopt(_) | ProvisionVerb::Clean(_), .. }
-            | CommandBody::SetManagement { .. }
+        CommandBody::Provision {
+            verb: ProvisionVerb::Adopt(_)
+                | ProvisionVerb::Clean(_)
+                | ProvisionVerb::Rescue { .. }
+                | ProvisionVerb::Service(_),
+            ..
+        } | CommandBody::SetManagement { .. }
             | CommandBody::SetPower { boot_device: Some(_), .. }
             | CommandBody::StageImage { .. }
     )
@@ -131,19 +181,17 @@ fn starts_medium(node: &Node, body: &CommandBody) -> bool {
 }
 
 /// Judges an owner's update by its effect, so that no form of a request evades a rule.
-fn check_update(
+pub(super) fn check_update(
     name: &str,
     state: &State,
     node: &Node,
-    changes: &[FieldChange],
+    spec: &NodeSpec,
 ) -> Result<(), Refusal> {
     let project = Some(name);
-    let mut spec = NodeSpec::clone(&node.spec);
-    changes.iter().for_each(|change| change.apply(&mut None, &mut spec));
-    if let Some(field) = changed_site_field(&node.spec, &spec) {
+    if let Some(field) = changed_site_field(&node.spec, spec) {
         return Err(denied(project, &format!("change the {field} of"), node, NEEDS_ALL_NODES));
     }
-    if let Some(field) = weakened_cleaning(state, &node.spec, &spec) {
+    if let Some(field) = weakened_cleaning(state, &node.spec, spec) {
         let reason = format!("this {field} would, and {NEEDS_ALL_NODES}");
         return Err(denied(project, "reduce the cleaning of", node, &reason));
     }
@@ -153,10 +201,10 @@ fn check_update(
     }
     // A duplicate blocks both nodes.
     let before = state.nodes_on_bmc_of(&node.spec);
-    if state.nodes_on_bmc_of(&spec).iter().any(|other| before.iter().all(|it| it.id != other.id)) {
+    if state.nodes_on_bmc_of(spec).iter().any(|other| before.iter().all(|it| it.id != other.id)) {
         return Err(denied(project, "set this BMC for", node, "another node has it"));
     }
-    grants::check_ramdisk(name, state, node, &spec)
+    grants::check_ramdisk(name, state, node, spec)
 }
 
 fn changed_site_field(old: &NodeSpec, new: &NodeSpec) -> Option<String> {
@@ -204,4 +252,8 @@ const fn is_of_instance(change: &FieldChange) -> bool {
             | FieldChange::InstanceInfoKey(..)
             | FieldChange::InstanceName(_)
     )
+}
+
+const fn is_of_extra(change: &FieldChange) -> bool {
+    matches!(change, FieldChange::Extra(_) | FieldChange::ExtraKey(..))
 }

@@ -4,15 +4,17 @@
 
 mod changes;
 mod grants;
+mod hardware;
 mod view;
 
 pub use self::changes::check_change;
 pub use self::grants::check_granted;
+pub use self::hardware::{check_enrollment, check_port_change};
 pub use self::view::View;
 use crate::machine::State;
 use crate::machine::rules::network::isolation::may_be_on_service_network;
-use crate::machine::rules::tenancy::Inherited;
 use crate::model::node::Node;
+use crate::model::tenure::Item;
 use crate::model::{Invalid, Rejection};
 
 /// Why a project may not give a command.
@@ -54,22 +56,6 @@ pub fn is_lessee(project: Option<&str>, node: &Node) -> bool {
     project.is_some_and(|project| node.spec.owner != project)
 }
 
-/// The origin of a deployment that was not made for the caller's project. An owner has access to
-/// the systems of its own lessees, because it controls the BMC.
-fn inherited_by(project: Option<&str>, state: &State, node: &Node) -> Option<Inherited> {
-    if is_lessee(project, node) {
-        return state.inherited(node);
-    }
-    (project.is_some() && state.has_system_from_before_owner(node)).then_some(Inherited::FromLessee)
-}
-
-fn awaits_cleaning_for(project: Option<&str>, state: &State, node: &Node) -> bool {
-    if is_lessee(project, node) {
-        return state.awaits_cleaning_for_lessee(node);
-    }
-    project.is_some() && state.awaits_cleaning_for_owner(node)
-}
-
 /// The refusal of an action on a node.
 #[must_use]
 pub fn denied(project: Option<&str>, action: &str, node: &Node, reason: &str) -> Refusal {
@@ -109,7 +95,7 @@ pub fn check_released(project: Option<&str>, state: &State, node: &Node) -> Resu
 /// # Errors
 /// The [`Refusal`].
 pub fn check_cleaned(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
-    if awaits_cleaning_for(project, state, node) {
+    if !View::new(project, state, node).admits(&Item::Disks) {
         return Err(Invalid::new("node", &node.label(), state.uncleaned_reason(node)).into());
     }
     Ok(())
@@ -124,9 +110,32 @@ pub fn check_own_deployment(
     state: &State,
     node: &Node,
 ) -> Result<(), Refusal> {
-    if inherited_by(project, state, node).is_some() {
+    if View::new(project, state, node).hides_deployment() {
         let reason =
             "has a deployment that is older than the lease or ownership; undeploy it first";
+        return Err(Invalid::new("node", &node.label(), reason).into());
+    }
+    Ok(())
+}
+
+/// Refuses a project a new deployment in the place of another tenant's system. One that was handed
+/// to it without its request can be replaced, by an order that `inherits` nothing.
+///
+/// # Errors
+/// The [`Refusal`].
+pub fn check_replacement(
+    project: Option<&str>,
+    state: &State,
+    node: &Node,
+    inherits: bool,
+) -> Result<(), Refusal> {
+    let view = View::new(project, state, node);
+    if view.hides_system() || !state.labels_writes() {
+        return check_own_deployment(project, state, node);
+    }
+    if inherits && view.hides_basis() {
+        let reason = "has a deployment that is older than the lease, which a rebuild cannot \
+                      repeat; name an image of your own, or undeploy it";
         return Err(Invalid::new("node", &node.label(), reason).into());
     }
     Ok(())
@@ -165,7 +174,7 @@ pub fn check_console_input(
 /// # Errors
 /// The [`Refusal`].
 pub fn check_own_system(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
-    if inherited_by(project, state, node) == Some(Inherited::FromLessee) {
+    if View::new(project, state, node).hides_system() {
         let reason = "holds an earlier tenant's system; undeploy it first";
         return Err(Invalid::new("node", &node.label(), reason).into());
     }

@@ -9,8 +9,8 @@ use bessemer_domain::model::port::PortChange;
 use bessemer_domain::queries::access::check_change;
 
 use super::{
-    active, add_available, applied, attachment, edit_port, fail_step, lease, power, run,
-    run_deploy, set, set_vlan,
+    active, add_available, applied, attachment, available, edit_port, fail_step, lease, power, run,
+    run_deploy, set_vlan,
 };
 use crate::handovers::with_key;
 use crate::occupants::{release, restore};
@@ -95,7 +95,6 @@ fn adoption_after_restore_keeps_power_of_node_backed_up_as_idle() {
 
 #[test]
 fn vlan_that_changed_hands_after_the_backup_is_adopted_as_the_error_says() {
-    const SHARED: &str = "ironic_networking.shared_vlans";
     for mut world in [idling(), active()] {
         let node = world.subject;
         restore(&mut world);
@@ -103,11 +102,10 @@ fn vlan_that_changed_hands_after_the_backup_is_adopted_as_the_error_says() {
         lease(&mut world, "blue");
         run(&mut world, adopt());
         let error = world.node().last_error.as_deref().unwrap();
-        assert!(error.contains(SHARED), "{error}");
+        assert!(error.contains("set it again"), "{error}");
 
-        set(&mut world, &[(SHARED, "100")]);
+        set_vlan(&mut world, 100).unwrap();
         run(&mut world, adopt());
-        set(&mut world, &[(SHARED, "300")]);
         assert_eq!(world.node().provision.state, ProvisionState::Active);
         assert!(applied(&world).ends_with("=100") && attachment(&world).failure.is_none());
     }
@@ -168,4 +166,35 @@ fn adoption_without_a_vlan_stops_an_agent_that_may_still_run() {
     world.verb(adopt()).unwrap();
     world.begin(Step::switch_to(Network::Tenant));
     assert!(attachment(&world).due_move().is_some_and(|it| !it.is_live));
+}
+
+#[test]
+fn systems_on_one_vlan_are_handed_over_together_or_not_at_all() {
+    let mut world = active();
+    let first = world.subject;
+    add_available(&mut world, 2, "red", 100);
+    run_deploy(&mut world);
+    let hand_over =
+        |nodes| CommandBody::HandOverNodes { nodes, owner: None, lessee: Some("blue".to_owned()) };
+    let unmanaged = crate::world::node_id();
+    let error = world.send(hand_over(vec![unmanaged, first])).unwrap_err().to_string();
+    assert!(error.contains("VLAN 100") && error.contains("--keep-system"), "{error}");
+    assert_eq!(world.state.node(unmanaged).unwrap().spec.lessee, "");
+
+    world.expect(hand_over(vec![first, world.subject]));
+    assert_eq!(attachment(&world).pending, None);
+    add_available(&mut world, 3, "blue", 100);
+    run_deploy(&mut world);
+    assert_eq!(world.node().provision.state, ProvisionState::Active);
+}
+
+#[test]
+fn test_deployment_of_the_site_leaves_a_vlan_with_its_tenant() {
+    let mut world = available();
+    lease(&mut world, "");
+    run_deploy(&mut world);
+    run(&mut world, ProvisionVerb::Undeploy);
+    lease(&mut world, "blue");
+    run_deploy(&mut world);
+    assert_eq!(super::reason(&world), "NETWORK_OF_ANOTHER");
 }

@@ -301,7 +301,7 @@ fn lessees_own_medium_does_not_close_the_node_to_it_under_a_new_owner() {
 }
 
 #[test]
-fn former_owner_leaves_nothing_on_an_unused_node_even_during_a_lease() {
+fn new_owner_of_an_unused_node_removes_the_old_ones_items_and_keeps_the_lessees() {
     for lessee in ["", "red"] {
         let mut world = site();
         add_node(&mut world, 1, "neutron", Some("p1"));
@@ -320,9 +320,13 @@ fn former_owner_leaves_nothing_on_an_unused_node_even_during_a_lease() {
         own(&mut world, "green").unwrap();
         world.settle();
         let node = world.node();
-        assert_eq!(node.spec.instance_info.keys().collect::<Vec<_>>(), ["root_device"], "{lessee}");
-        assert_eq!((node.allocation, &node.management.virtual_media), (None, &None), "{lessee}");
-        assert_eq!(world.state.attachment(node.id).vifs, [], "{lessee}");
+        let kept = [
+            node.spec.instance_info.contains_key("bootc_authorized_keys"),
+            node.management.virtual_media.is_some(),
+            !attachment(&world).vifs.is_empty(),
+        ];
+        assert_eq!(kept, [lessee == "red"; 3], "{lessee}");
+        assert!(node.spec.instance_info.contains_key("root_device") && node.allocation.is_none());
     }
 }
 
@@ -339,7 +343,7 @@ fn view_of_the_next_lessee_has_none_of_the_earlier_networks() {
     let seen = |world: &World, project| {
         let view = View::new(project, &world.state, world.node());
         let port = world.state.ports().get(port_id(world)).unwrap();
-        format!("{:?} {:?}", view.attachment(), view.extra_of(&port.spec))
+        format!("{:?} {:?}", view.attachment(), view.extra_of(port))
     };
     let mut world = site();
     add_available(&mut world, 1, "red", 3456);

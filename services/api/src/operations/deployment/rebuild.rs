@@ -3,11 +3,13 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use bessemer_domain::machine::rules::tenancy::Derivation;
 use bessemer_domain::model::node::{
     DeployInterface, Deployment, DeploymentSpec, Node, RequestedStep,
 };
 use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::model::template::TemplateKind;
+use bessemer_domain::queries::access::{Refusal, View, check_replacement};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::{redact, source_request};
@@ -42,6 +44,28 @@ pub(crate) fn names_deletion(
     // The traits in `instance_info` are left over from the first deployment.
     (!is_from_instance_info && given.traits.iter().any(deletes_volumes))
         || steps.any(|step| step == "apply_configuration")
+}
+
+/// Keeps a project's rebuild from inheriting a deployment that it may not read. Returns a warning.
+pub(crate) fn reset_hidden_parts(
+    project: Option<&str>,
+    state: &State,
+    node: &Node,
+    given: Option<&v1::DeploymentSpec>,
+    terms: &mut Terms,
+) -> Result<Option<String>, Refusal> {
+    use Part::{BootWait, ConfigDrive, Content, DeploySteps, Options, Partitions};
+    let view = View::new(project, state, node);
+    let repeats_own = given.is_none() && terms.reset.is_empty() && !view.hides_deployment();
+    if repeats_own || !view.hides_basis() {
+        return Ok(None);
+    }
+    let names_source = given.is_some_and(|it| source_request::from_proto(it).names_source());
+    check_replacement(project, state, node, !names_source)?;
+    terms.reset.extend([BootWait, ConfigDrive, Content, DeploySteps, Options, Partitions]);
+    let warning = "the deployment is older than the lease, so the rebuild keeps only its root \
+                   disk, and none of its SSH keys or user data";
+    Ok(Some(warning.to_owned()))
 }
 
 /// A rebuild of a node that has a deployment.
@@ -102,6 +126,7 @@ impl<'a> Rebuild<'a> {
         &self,
         given: Option<v1::DeploymentSpec>,
         terms: &mut Terms,
+        from: &mut Derivation,
     ) -> Option<v1::DeploymentSpec> {
         terms.replaces = self.node.deployment.as_ref().map(|it| it.id);
         let new = given.or_else(|| (!terms.reset.is_empty()).then(Default::default))?;
@@ -117,7 +142,12 @@ impl<'a> Rebuild<'a> {
                 return Some(new);
             }
         }
-        let source = terms.complete(&self.basis, source_request::from_proto(&new));
+        let own = source_request::from_proto(&new);
+        let count = own.count_private();
+        let source = terms.complete(&self.basis, own);
+        if source.count_private() > count {
+            from.inherit(&self.basis);
+        }
         Some(source_request::to_proto(source, new))
     }
 
@@ -126,16 +156,23 @@ impl<'a> Rebuild<'a> {
         &self,
         mut spec: DeploymentSpec,
         terms: &mut Terms,
+        from: &mut Derivation,
     ) -> Result<DeploymentSpec, Invalid> {
         let Self { state, node, .. } = *self;
         state.drop_destructive_steps(node, &mut spec, |_| self.names_deletion);
         // The steps of the allocation's templates are not a request to replace the others.
         let implied =
             if self.names_steps { Vec::new() } else { std::mem::take(&mut spec.deploy_steps) };
-        let basis = self.corrects.as_ref().map(|_| &*self.basis);
-        let mut spec = state.inherit(node, basis, terms, spec)?;
+        let attempt = self.corrects.as_ref().map(|_| &*self.basis);
+        let intact = state.rebuild_basis(node, spec.uses_disks());
+        let requested = spec;
+        let mut spec = state.inherit(node, attempt, terms, requested.clone())?;
+        attempt.or(intact).into_iter().for_each(|it| from.complete(it, terms, &requested, &spec));
         // The ledger completes the request from the intact deployment again.
         terms.reset.extend(self.corrects.iter().flatten());
+        if let Some(intact) = intact.filter(|_| attempt.is_some()) {
+            from.complete(intact, terms, &spec, &state.inherit(node, None, terms, spec.clone())?);
+        }
         if spec.deploy_steps.is_empty() {
             spec.deploy_steps = implied;
         }

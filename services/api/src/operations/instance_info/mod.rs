@@ -110,6 +110,15 @@ pub(crate) fn described(
     })
 }
 
+/// Whether the request's config drive is that of `instance_info`.
+pub(crate) fn has_stored_drive(
+    keys: Option<&KeyRing>,
+    node: &Node,
+    given: &v1::DeploymentSpec,
+) -> bool {
+    described_deployment(keys, node).is_ok_and(|it| it.config_drive == given.config_drive)
+}
+
 /// The node's `instance_info` without its secrets, which no deployment holds.
 fn readable(keys: Option<&KeyRing>, node: &Node) -> Result<JsonMap, Malformed> {
     node_values(keys, node, Section::InstanceInfo, |key| !mask::is_secret(key))

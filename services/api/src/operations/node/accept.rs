@@ -4,7 +4,8 @@ use bessemer_domain::CommandBody;
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 
-use super::{Api, Freshness, NodeReference, Requester, ports, validated_version};
+use super::update::validated_version;
+use super::{Api, Freshness, NodeReference, Requester, ports};
 use crate::operations::lookup::conductor_address;
 use crate::upstream::conductors;
 

@@ -1,6 +1,7 @@
 //! The operations that give a node a deployment.
 
 use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::machine::rules::tenancy::Derivation;
 use bessemer_domain::model::node::{DeploymentSpec, Node, ProvisionState};
 use bessemer_domain::model::order::{Content, Part, Terms};
 use bessemer_domain::queries::disks::Destination;
@@ -15,7 +16,10 @@ use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::deployment::pipeline::{Pinned, Purpose};
 use crate::operations::deployment::preflight::refusal;
-use crate::operations::deployment::rebuild::{DELETION_LEFT_OUT, Rebuild, names_deletion};
+use crate::operations::deployment::rebuild::{
+    DELETION_LEFT_OUT, Rebuild, names_deletion, reset_hidden_parts,
+};
+use crate::operations::instance_info::{describes_deployment, has_stored_drive};
 use crate::operations::project;
 use crate::operations::resource::expected;
 
@@ -108,7 +112,7 @@ impl Api {
     ) -> Result<CommandBody, Failure> {
         let Target { requester, state, node, needs_digest } = target;
         let project = requester.who.project();
-        project::check_own_deployment(project, state, node)?;
+        project::check_replacement(project, state, node, false)?;
         let mut given = request.deployment;
         let is_rest = requester.expects_ironic;
         let is_retry = is_rest && retries_rebuild(state, node, intent);
@@ -117,40 +121,46 @@ impl Api {
             intent = Intent::Rebuild;
             terms.reset.insert(Part::Content);
         }
+        if intent == Intent::Rebuild {
+            warnings.extend(reset_hidden_parts(project, state, node, given.as_ref(), terms)?);
+        }
         let rebuild = (intent == Intent::Rebuild)
             .then(|| Rebuild::new(state, node, given.as_ref(), terms, is_rest))
             .flatten();
         // Ironic's clients name the image in every request.
         let may_repeat = requester.expects_ironic
             || !given.as_ref().is_some_and(|it| source_request::from_proto(it).names_source());
+        let mut from = Derivation::default();
         if let Some(rebuild) = &rebuild {
-            given = rebuild.complete(given, terms);
+            given = rebuild.complete(given, terms, &mut from);
         }
         let mut spec = None;
         let mut requested = None;
         let mut image = None;
         if let Some(given) = given {
+            let seen = &*project::View::new(project, state, node).node_with_settings();
             let purpose =
-                if intent == Intent::Stage { Purpose::Stage(node) } else { Purpose::Deploy(node) };
-
+                if intent == Intent::Stage { Purpose::Stage(seen) } else { Purpose::Deploy(seen) };
             let is_named = names_deletion(state, &given, is_rest);
+            let has_changed_hands = state.has_changed_hands(node);
+            let reads_info = is_rest && has_changed_hands && describes_deployment(seen);
+            let has_its_drive = reads_info && has_stored_drive(self.keys.as_ref(), seen, &given);
             let mut checked = self.check_request(requester, state, purpose, given).await?;
-            if is_retry {
-                keep_last_config_drive(node, &mut checked.spec, terms);
+            from.request(&checked.spec);
+            if reads_info {
+                from.read_instance_info(seen, &checked.spec, has_its_drive);
             }
-            // A `deploy` that retries a failed rebuild finds the volumes of the earlier system.
-            if rebuild.is_none() && node.deployment.is_some() {
-                let count = checked.spec.deploy_steps.len();
-                state.drop_destructive_steps(node, &mut checked.spec, |_| is_named);
-                let is_dropped = checked.spec.deploy_steps.len() < count;
-                warnings.extend(is_dropped.then(|| DELETION_LEFT_OUT.to_owned()));
+            if is_retry {
+                keep_last_config_drive(seen, &mut checked.spec, terms, &mut from);
             }
             spec = Some(if let Some(rebuild) = &rebuild {
                 requested = Some(checked.spec.clone());
-                rebuild.inherit(checked.spec, terms)?
+                rebuild.inherit(checked.spec, terms, &mut from)?
             } else {
+                warnings.extend(keep_volumes(state, node, &mut checked.spec, is_named));
                 checked.spec
             });
+            terms.labels = has_changed_hands.then(|| state.inherited_labels(node, project, &from));
             terms.content = checked.content;
             image = checked.image;
         } else if let Some(rebuild) = &rebuild {
@@ -173,21 +183,44 @@ impl Api {
         let pinned = if is_open { Pinned::ListedAndLocal } else { Pinned::None };
         let booted = (intent != Intent::Stage).then_some(node);
         self.bind_deployment(project, &spec, booted.as_slice(), pinned, terms).await?;
+        if !is_rest {
+            self.check_preflight(target, &body, terms, &spec, image.as_ref())?;
+        }
+        Ok(body)
+    }
+
+    fn check_preflight(
+        &self,
+        Target { state, node, .. }: Target<'_>,
+        body: &CommandBody,
+        terms: &Terms,
+        spec: &DeploymentSpec,
+        image: Option<&v1::Image>,
+    ) -> Result<(), Invalid> {
         // The ledger's own rejection, such as for a wrong state, comes first.
         let is_accepted = || {
             let trial = self.with_terms(state, body.clone(), terms.clone());
             trial.is_ok_and(|it| state.check(&Caller::once(String::new()).command(it)).is_ok())
         };
-        let destination = image.as_ref().map(|_| destination(state, &body, terms));
-        if !requester.expects_ironic
-            && let Err(problem) =
-                self.preflight_for(state, node, &spec, image.as_ref().zip(destination.as_ref()))
-            && is_accepted()
-        {
-            return Err(refusal(node, &problem).into());
+        let destination = image.map(|_| destination(state, body, terms));
+        match self.preflight_for(state, node, spec, image.zip(destination.as_ref())) {
+            Err(problem) if is_accepted() => Err(refusal(node, &problem)),
+            _ => Ok(()),
         }
-        Ok(body)
     }
+}
+
+/// A `deploy` that retries a failed rebuild finds the volumes of the earlier system.
+fn keep_volumes(
+    state: &State,
+    node: &Node,
+    spec: &mut DeploymentSpec,
+    is_named: bool,
+) -> Option<String> {
+    node.deployment.as_ref()?;
+    let count = spec.deploy_steps.len();
+    state.drop_destructive_steps(node, spec, |_| is_named);
+    (spec.deploy_steps.len() < count).then(|| DELETION_LEFT_OUT.to_owned())
 }
 
 /// Whether this is the `active` with which Ironic's clients retry a rebuild that has not written.
@@ -198,8 +231,14 @@ fn retries_rebuild(state: &State, node: &Node, intent: Intent) -> bool {
 }
 
 /// Gives a retry without a config drive that of the failed rebuild, and not the previous system's.
-fn keep_last_config_drive(node: &Node, spec: &mut DeploymentSpec, terms: &mut Terms) {
+fn keep_last_config_drive(
+    node: &Node,
+    spec: &mut DeploymentSpec,
+    terms: &mut Terms,
+    from: &mut Derivation,
+) {
     if spec.config_drive.is_none() && spec.uses_disks() {
+        node.deployment.iter().for_each(|it| from.inherit(it));
         spec.config_drive = node.deployment.as_ref().and_then(|it| it.spec.config_drive.clone());
         terms.reset.insert(Part::ConfigDrive);
     }

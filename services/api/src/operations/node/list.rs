@@ -24,7 +24,7 @@ impl Api {
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
         let nodes = state
             .nodes_after(after)
-            .filter(|node| project::is_seen(who.project(), node) && filter.matches(&state, node))
+            .filter(|node| filter.matches(who.project(), &state, node))
             .map(|node| {
                 (node.id.as_uuid(), self.listed(who.project(), &state, node, request.with_problems))
             });
@@ -51,7 +51,8 @@ impl Api {
         if let Some(status) =
             message.status.as_mut().filter(|_| with_problems && !project::is_lessee(project, node))
         {
-            status.problems = self.problems(state, node);
+            status.problems = self
+                .problems(state, &project::View::new(project, state, node).node_with_settings());
             status.has_unsealed_secrets =
                 [&node.spec.driver_info, &node.spec.instance_info].into_iter().any(has_unsealed);
         }
@@ -72,8 +73,17 @@ impl Filter {
         Ok(Self { selector, has_selector })
     }
 
-    pub(super) fn matches(&self, state: &State, node: &Node) -> bool {
-        state.selects(&self.selector, node)
+    /// A project cannot select by the notes of another.
+    pub(super) fn matches(&self, project: Option<&str>, state: &State, node: &Node) -> bool {
+        let seen = || {
+            let spec = project::View::new(project, state, node).node_with_settings().spec.clone();
+            Node { spec, ..node.clone() }
+        };
+        match project {
+            Some(_) if !project::is_seen(project, node) => false,
+            Some(_) if self.has_selector => state.selects(&self.selector, &seen()),
+            _ => state.selects(&self.selector, node),
+        }
     }
 }
 

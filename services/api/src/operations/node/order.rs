@@ -168,6 +168,7 @@ impl Api {
 
 pub(super) fn with_warnings(mut response: v1::Node, warnings: Vec<String>) -> v1::Node {
     let status = response.status.get_or_insert_default();
+    status.warnings.retain(|it| !warnings.contains(it));
     status.warnings.extend(warnings.iter().cloned());
     status.order_warnings = warnings;
     response

@@ -2,6 +2,7 @@
 
 use bessemer_access::Who;
 use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::ProvisionState;
 use bessemer_domain::{EventRecord, Invalid, Reason, Revision, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
@@ -9,7 +10,7 @@ use bessemer_wire::Failure;
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
 use crate::operations::event::{filter, reached};
-use crate::operations::project::View;
+use crate::operations::project::{View, is_seen};
 use crate::operations::{ledger_error, operation};
 
 use crate::operations::reference::NodeReference;
@@ -28,12 +29,17 @@ impl Api {
         let who = &requester.who;
         let state = &self.state(Freshness::Latest).await?;
         let found = operation::find(who.project(), state, &request.operation)?;
-        let node = NodeReference::Id(found.node).find_for(who.project(), state)?;
+        let node = NodeReference::Id(found.node).find(state)?;
         let operation = bessemer_wire::operation::to_proto(state, found);
+        if !is_seen(who.project(), node) {
+            let reached = found.end.as_ref().map_or(node.provision.state, |it| it.provision_state);
+            return Ok(lost_node(node.id, reached, operation));
+        }
         let mut message = self.node_message_for(who.project(), state, node);
         let view = View::new(who.project(), state, node);
         if operation.has_successor && !view.is_partial_at(Revision(operation.end_revision)) {
-            message = self.node_at_end(state, node.id, &operation)?.unwrap_or(message);
+            message =
+                self.node_at_end(who.project(), state, node.id, &operation)?.unwrap_or(message);
         }
         message.status.get_or_insert_default().operation = Some(Box::new(operation));
         Ok(message)
@@ -41,6 +47,7 @@ impl Api {
 
     fn node_at_end(
         &self,
+        project: Option<&str>,
         state: &State,
         node: NodeId,
         operation: &v1::Operation,
@@ -55,7 +62,8 @@ impl Api {
         records.sort_by_key(|record| record.revision);
         let past = State::of_subjects(&records);
         let Some(node) = past.node(node) else { return Ok(None) };
-        let mut message = bessemer_wire::node::to_proto(&past, node);
+        let mut message =
+            bessemer_wire::node::to_proto(&past, &View::new(project, &past, node).node());
         let status = message.status.get_or_insert_default();
         status.waiting_on = None;
         status.can_revert = false;
@@ -101,7 +109,12 @@ impl Api {
         let Some(node) = past.node(id) else { return Err(self.absent(id, revision, &records)?) };
         let is_of_earlier_owner =
             |now| View::new(who.project(), state, now).is_of_earlier_owner(revision);
-        if View::new(who.project(), &past, node).is_partial()
+        // A hand-over gives a project the history of the owner that it has replaced.
+        let reader = who
+            .project()
+            .map(|own| if node.spec.owner.is_empty() { own } else { &node.spec.owner });
+        let reader = if past.labels_writes() { reader } else { who.project() };
+        if View::new(reader, &past, node).is_partial()
             || state.node(id).is_some_and(is_of_earlier_owner)
         {
             return Err(Invalid::new(
@@ -111,7 +124,8 @@ impl Api {
             )
             .into());
         }
-        let mut message = bessemer_wire::node::to_proto(&past, node);
+        let mut message =
+            bessemer_wire::node::to_proto(&past, &View::new(reader, &past, node).node());
         if !knows_conductors && let Some(status) = &mut message.status {
             (status.conductor, status.waiting_on) = (String::new(), None);
         }
@@ -170,4 +184,14 @@ impl Api {
         };
         Ok(Invalid::new("at_revision", &revision.to_string(), reason).into())
     }
+}
+
+/// All that a project learns of a node that it has lost during its operation.
+fn lost_node(id: NodeId, state: ProvisionState, operation: v1::Operation) -> v1::Node {
+    let mut node = v1::Node::default();
+    node.metadata.get_or_insert_default().id = id.to_string();
+    let status = node.status.get_or_insert_default();
+    status.provision_state = state.to_string();
+    status.operation = Some(Box::new(operation));
+    node
 }

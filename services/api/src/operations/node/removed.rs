@@ -1,32 +1,68 @@
-//! Names the values that a change of owner or lessee removes from a node.
+//! Reports what a change of owner or lessee removes from a node, and what it leaves closed.
 
-use bessemer_domain::model::node::{FieldChange, NodeSpec};
+use bessemer_domain::State;
+use bessemer_domain::model::node::{FieldChange, Node, NodeSpec, ProvisionState};
 
-/// The spec that the changes alone would give. `None` if they set neither owner nor lessee.
-pub(super) fn requested_spec(current: &NodeSpec, changes: &[FieldChange]) -> Option<NodeSpec> {
-    changes.iter().find(|it| matches!(it, FieldChange::Owner(_) | FieldChange::Lessee(_)))?;
-    let mut spec = current.clone();
-    changes.iter().for_each(|change| change.apply(&mut None, &mut spec));
-    Some(spec)
-}
+use crate::operations::project::View;
 
-/// A warning with the names of the values that `stored` lacks, if there are any.
-pub(super) fn warning(requested: &NodeSpec, stored: &NodeSpec) -> Option<String> {
-    let mut names = Vec::new();
-    for (field, requested, stored) in [
-        ("instance_info", &requested.instance_info, &stored.instance_info),
-        ("driver_info", &requested.driver_info, &stored.driver_info),
-    ] {
-        let removed = requested.keys().filter(|key| !stored.contains_key(*key));
-        names.extend(removed.map(|key| format!("{field}.{key}")));
+/// The names of a node's items that can end with a tenure.
+pub(super) struct Holdings(Vec<String>);
+
+impl Holdings {
+    /// The items that the caller sees, and that the changes alone would leave.
+    pub(super) fn of(
+        project: Option<&str>,
+        state: &State,
+        node: &Node,
+        changes: &[FieldChange],
+    ) -> Self {
+        let view = View::new(project, state, node);
+        let node = view.node();
+        let mut spec = NodeSpec::clone(&node.spec);
+        changes.iter().for_each(|change| change.apply(&mut None, &mut spec));
+        let mut names = Vec::new();
+        for (field, map) in [
+            ("instance_info", &spec.instance_info),
+            ("driver_info", &spec.driver_info),
+            ("extra", &spec.extra),
+        ] {
+            names.extend(map.keys().map(|key| format!("{field}.{key}")));
+        }
+        names.extend((!spec.instance_name.is_empty()).then(|| "instance_name".to_owned()));
+        names.extend(view.attachment().vifs.iter().map(|it| format!("VIF {}", it.id)));
+        names.extend(node.allocation.map(|id| match project {
+            Some(_) => format!("allocation {id}"),
+            None => format!("allocation {}", state.allocation_label(id)),
+        }));
+        names.extend(node.management.keeps_medium().then(|| "the virtual medium".to_owned()));
+        Self(names)
     }
-    if !requested.instance_name.is_empty() && stored.instance_name.is_empty() {
-        names.push("instance_name".to_owned());
+
+    /// The warnings for the node after the change.
+    pub(super) fn warnings(
+        mut self,
+        project: Option<&str>,
+        state: &State,
+        node: &Node,
+    ) -> Vec<String> {
+        let kept = Self::of(project, state, node, &[]).0;
+        self.0.retain(|it| !kept.contains(it));
+        let removed = (!self.0.is_empty()).then(|| {
+            format!(
+                "the change of owner or lessee has removed {}; set again what the next project needs",
+                self.0.join(", ")
+            )
+        });
+        let tenant = node.spec.tenant();
+        let is_closed = !tenant.is_empty()
+            && node.provision.state != ProvisionState::Deleting
+            && View::new(Some(tenant), state, node).hides_system();
+        let closed = is_closed.then(|| {
+            format!(
+                "the node runs an earlier tenant's system, which {tenant} cannot use; undeploy it, \
+                 or repeat the change with `bessemer node set --keep-system` to give it to {tenant}"
+            )
+        });
+        removed.into_iter().chain(closed).chain(state.tenure_warnings(node)).collect()
     }
-    (!names.is_empty()).then(|| {
-        format!(
-            "the change of owner or lessee has removed {}; set again what the next project needs",
-            names.join(", ")
-        )
-    })
 }

@@ -21,7 +21,7 @@ use super::list::{Filter, history_id};
 use super::{Api, Freshness, NodeReference, Requester};
 use crate::operations::api::{ResponseStream, USER_STREAM_LIFETIME};
 use crate::operations::event::filter::record;
-use crate::operations::{ledger_error, project};
+use crate::operations::ledger_error;
 
 /// The interval of responses while nothing changes.
 const KEEPALIVE: Duration = Duration::from_secs(4);
@@ -109,8 +109,7 @@ impl Api {
 impl Watcher {
     fn matching<'a>(&self, state: &'a State, id: NodeId) -> Option<&'a Node> {
         let node = state.node(id)?;
-        (project::is_seen(self.who.project(), node) && self.filter.matches(state, node))
-            .then_some(node)
+        self.filter.matches(self.who.project(), state, node).then_some(node)
     }
 
     fn scope(&self) -> BTreeSet<NodeId> {

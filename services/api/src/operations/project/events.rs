@@ -24,6 +24,9 @@ const LESSEE_TYPES: [&str; 5] = [
     "node.maintenance_cleared",
 ];
 
+/// These name other projects.
+const LABEL_TYPES: [&str; 2] = ["node.labelled", "node.handed_over"];
+
 const BATCH: usize = 1000;
 
 /// Selects the events of one request or stream.
@@ -85,7 +88,8 @@ impl ProjectEvents {
         let lease_version = self.ledger.look(|state| {
             let node = state.node(id).filter(|node| is_seen(project, node))?;
             let view = View::new(project, state, node);
-            if view.is_partial_at(revision) && !LESSEE_TYPES.contains(&kind) {
+            let is_restricted = LABEL_TYPES.contains(&kind) || view.is_partial_at(revision);
+            if is_restricted && !LESSEE_TYPES.contains(&kind) {
                 return None;
             }
             let is_leased = is_lessee(project, node);
@@ -129,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lessee_types_exist() {
-        assert!(LESSEE_TYPES.iter().all(|name| Event::NAMES.contains(name)));
+    fn listed_types_exist() {
+        assert!(LESSEE_TYPES.iter().chain(&LABEL_TYPES).all(|name| Event::NAMES.contains(name)));
     }
 }

@@ -6,7 +6,6 @@ mod events;
 use std::borrow::Cow;
 
 use bessemer_domain::State;
-
 use bessemer_domain::model::allocation::Allocation;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::model::operation::Operation;
@@ -16,7 +15,7 @@ use bessemer_wire::redact;
 pub(crate) use self::events::ProjectEvents;
 pub(crate) use bessemer_domain::queries::access::{
     View, check_change, check_console, check_console_input, check_own_deployment, check_owner,
-    check_released, denied, is_lessee, is_seen,
+    check_released, check_replacement, denied, is_lessee, is_seen,
 };
 
 /// A project sees its own allocations, and those without an owner on the nodes that it owns.
@@ -35,13 +34,9 @@ pub(crate) fn sees_allocation(
 
 /// A project sees the operations of the nodes that it owns, and those of its own lease.
 pub(crate) fn sees_operation(project: Option<&str>, state: &State, operation: &Operation) -> bool {
-    project.is_none_or(|name| {
-        state.node(operation.node).is_some_and(|node| {
-            let is_hidden = View::new(project, state, node).is_of_earlier_owner(operation.revision);
-            (node.spec.owner == name && !is_hidden)
-                || (node.spec.lessee == name && operation.lessee == name)
-        })
-    })
+    let node = state.node(operation.node);
+    project.is_none()
+        || node.is_some_and(|it| View::new(project, state, it).shows_operation(operation))
 }
 
 /// The node of the caller's [`View`].
@@ -63,19 +58,21 @@ pub(crate) fn trim_status(
     status: &mut v1::NodeStatus,
 ) {
     let view = View::new(project, state, node);
-    if !view.is_partial() {
+    if project.is_none() {
         return;
     }
     if is_lessee(project, node) {
         status.survey.clear();
         status.missing_disks.clear();
     }
-    if status.last_error.is_empty() {
+    if status.last_error.is_empty() && (view.is_partial() || node.last_error.is_some()) {
         status.failure_reason.clear();
         status.failure_remedy.clear();
     }
+    let shows_system = state.system(node).is_some_and(|it| view.shows_request(it.deployment.id));
     // The system of a failed adoption is not the lessee's either.
-    status.system.take_if(|_| view.hides_deployment() || node.deployment.is_none());
+    let is_abandoned = view.is_partial() && node.deployment.is_none();
+    status.system.take_if(|_| !shows_system || view.hides_deployment() || is_abandoned);
     if view.hides_deployment() {
         status.warnings =
             vec!["the deployment is older than the lease, and is not shown".to_owned()];

@@ -53,13 +53,16 @@ impl Api {
             .map(|urls| std::mem::replace(urls, settings::without_login(urls)));
         let (caller, request) = requester.identify("update_site_settings", request)?;
         let values = parse(request)?;
-        let is_new = |key: &&String| settings::NEEDING_LEVEL_7.contains(&key.as_str());
-        if let Some(key) = values.keys().find(is_new)
-            && self.state(Freshness::Latest).await?.feature_level()
-                < FeatureLevel::EXTENDS_DEADLINES
-        {
-            let reason = "can be set once all members and conductors are upgraded";
-            return Err(Invalid::new("key", key, reason).into());
+        for (level, keys) in [
+            (FeatureLevel::EXTENDS_DEADLINES, &settings::NEEDING_LEVEL_7[..]),
+            (FeatureLevel::LABELS_WRITES, &settings::NEEDING_LEVEL_8),
+        ] {
+            if let Some(key) = values.keys().find(|key| keys.contains(&key.as_str()))
+                && self.state(Freshness::Latest).await?.feature_level() < level
+            {
+                let reason = "can be set once all members and conductors are upgraded";
+                return Err(Invalid::new("key", key, reason).into());
+            }
         }
         self.check_settings(Site::clone(&*self.latest_site().await?), &values)?;
         if let Some(Some(range)) = values.get(settings::BOOT_RANGE.name)

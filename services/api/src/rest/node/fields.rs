@@ -1,5 +1,6 @@
 //! A node's fields: name, first microversion and accessor.
 
+use bessemer_domain::State;
 use bessemer_domain::Timestamp;
 use bessemer_domain::model::node::{
     BootMode, Fault, JsonMap, Node, PlanKind, PowerState, PowerTarget, ProvisionState, StepStatus,
@@ -66,7 +67,8 @@ const FIELDS: &[F] = &[
     F::new("conductor_group", 46, |node, _| node.spec.conductor_group.as_str().into()),
     F::new("driver", 1, |node, _| hardware_type(&node.spec.driver).into()),
     F::new("driver_info", 1, |node, _| mask::masked(&node.spec.driver_info).into()).unsortable(),
-    F::new("driver_internal_info", 3, |node, _| resolved_info(node).into()).unsortable(),
+    F::new("driver_internal_info", 3, |node, context| resolved_info(context.state, node).into())
+        .unsortable(),
     F::new("instance_info", 1, |node, _| instance_info(node).into()).unsortable(),
     F::new("properties", 1, |node, _| FieldValue::Object(&node.spec.properties)).unsortable(),
     F::new("extra", 1, |node, _| FieldValue::Object(&node.spec.extra)).unsortable(),
@@ -194,9 +196,12 @@ fn instance_info(node: &Node) -> JsonMap {
 }
 
 /// The deployment's resolved values, kept separate from the requested ones.
-fn resolved_info(node: &Node) -> Value {
-    let Some(deployment) = &node.deployment else { return json!({}) };
+fn resolved_info(state: &State, node: &Node) -> Value {
     let mut found = serde_json::Map::new();
+    if state.has_automatic_lessee(node) {
+        found.insert("automatic_lessee".to_owned(), true.into());
+    }
+    let Some(deployment) = &node.deployment else { return found.into() };
     if deployment.spec.image.is_some() {
         found.insert("is_whole_disk_image".to_owned(), deployment.spec.partitions.is_none().into());
     }

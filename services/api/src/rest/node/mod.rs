@@ -208,6 +208,7 @@ pub(super) async fn create(
     }
     // A client that merely forgot the version header must not skip the cleaning of a real machine.
     let skips_enroll = asked.version.0 < ENROLL_SINCE
+        && asked.project().is_none()
         && (draft.spec.driver == HardwareType::Fake.as_str()
             || Microversion::named(&headers).is_some());
     let instance =

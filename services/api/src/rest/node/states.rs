@@ -15,7 +15,7 @@ use super::steps::{deploy_steps, requested, steps_of};
 use super::{config_drive, reference};
 use crate::operations::api::{Api, Freshness};
 use crate::operations::instance_info::{self, Malformed, ProvisionExtras};
-use crate::operations::project::{check_own_deployment, view};
+use crate::operations::project::{View, check_replacement, view};
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::RequestContext;
@@ -248,7 +248,8 @@ impl ProvisionCall<'_> {
     ) -> Result<v1::DeployNodeRequest, Fault> {
         let state = self.api.state(Freshness::Latest).await?;
         let node = reference(&self.node)?.find(&state)?;
-        check_own_deployment(self.asked.project(), &state, node)?;
+        check_replacement(self.asked.project(), &state, node, false)?;
+        let node = &*View::new(self.asked.project(), &state, node).node_with_settings();
         Ok(v1::DeployNodeRequest {
             command_id: self.command_id.clone(),
             node: self.node.clone(),

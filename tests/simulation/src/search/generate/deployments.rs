@@ -53,7 +53,7 @@ fn config_drive(run: &mut Run) -> ConfigDrive {
 }
 
 /// A `direct` deployment without options.
-pub(super) fn plain_deployment() -> DeploymentSpec {
+pub(crate) fn plain_deployment() -> DeploymentSpec {
     DeploymentSpec {
         image: image("http://images/0", &"ab".repeat(32)),
         deploy_interface: DeployInterface::Direct,

@@ -5,7 +5,7 @@
 
 mod allocations;
 mod cluster;
-mod deployments;
+pub(super) mod deployments;
 mod nodes;
 mod orders;
 mod reports;
@@ -70,6 +70,7 @@ generators! {
     DeleteNode: 4 => nodes::delete;
     MakeAvailable: 5 => nodes::make_available;
     ResetObservedNode: 2 => nodes::reset_observed;
+    HandOverNodes: 4 => tenants::hand_over;
     SetMaintenance: 25 => nodes::set_maintenance;
     AcceptMachine: 5 => nodes::accept_machine;
     AttachVif: 12 => nodes::attach_vif;
@@ -137,6 +138,7 @@ const OTHERS: &[(u32, Generator)] = &[
     (15, valid::power_on),
     (15, valid::rebuild_after_digest),
     (15, valid::move_board),
+    (4, tenants::lease_until_undeployed),
     (8, Run::retry),
     (8, Run::restart),
     (2, Run::restore),

@@ -1,27 +1,28 @@
 //! The actions of several projects, and of an operator who hands machines from one to the next.
 
-use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::network::{Backend, Vif};
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, FieldChange, JsonMap, NodeSpec, PowerTarget, ProvisionState,
     RequestedStep,
 };
+use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::port::PortChange;
 use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::model::site::settings::SHARED_VLANS;
-use bessemer_domain::queries::access::{check_change, check_console};
+use bessemer_domain::queries::access::check_change;
+use bessemer_domain::{CommandBody, Reason};
 use serde_json::json;
 
+use super::Generator;
 use super::deployments::plain_deployment;
 use super::nodes::{self, object};
 use super::resources::{name, tenant_vlan, wire_ports};
-use super::{Generator, orders};
 use crate::search::fleet::{PORTS, SLOTS, Segment, TENANT_VLAN, bmc_address};
 use crate::search::oracle::isolation::{Isolation, configured};
 use crate::search::run::{Role, Run};
 
-const OWNERS: [&str; 2] = ["site", "other-site"];
+const OWNERS: [&str; 3] = ["site", "other-site", "red"];
 const LESSEES: [&str; 3] = ["", "red", "blue"];
 
 pub(super) const ACTIONS: &[(u32, Generator)] = &[
@@ -33,10 +34,10 @@ pub(super) const ACTIONS: &[(u32, Generator)] = &[
     (70, change_network),
     (8, nodes::detach_vif),
     (30, power),
-    (30, open_console),
+    (20, hand_over),
     (20, nodes::set_maintenance),
-    (15, orders::abort_step),
-    (10, orders::fail_step),
+    (15, abort_step),
+    (10, fail_step),
     (4, Run::restart),
     (10, adopt_after_restore),
 ];
@@ -98,13 +99,7 @@ fn change_network(run: &mut Run) {
     if node.spec.network_backend() == Some(Backend::Neutron) {
         let mut vif = Vif::default();
         vif.id = format!("vif-{}", run.rng.u32(..6));
-        let id = vif.id.clone();
-        // A VIF that has not left the system yet is still that project's.
-        let is_kept = node.deployment.is_some() && run.machines[run.slot].vifs.contains(&id);
-        let attach = CommandBody::AttachVif { node: node.id, vif, physical_networks: vec![] };
-        if run.request(attach) && !is_kept {
-            run.oracle.isolation.iter_mut().for_each(|it| it.vif_attached(&id, &node));
-        }
+        run.request(CommandBody::AttachVif { node: node.id, vif, physical_networks: vec![] });
         return;
     }
     let changes = if run.chance(10) {
@@ -164,18 +159,12 @@ fn provision(run: &mut Run) {
     let Some((node, (role, project))) = run.node().zip(project(run)) else { return };
     let verb = verb(run, node.provision.state);
     let adopts = matches!(verb, ProvisionVerb::Adopt(_));
-    let enters = adopts || matches!(verb, ProvisionVerb::Rescue { .. } | ProvisionVerb::Rebuild(_));
     let body = command(run, verb);
     if !adopts && run.chance(30) {
         run.request(body);
-    } else if check_change(Some(&project), &run.state, node.id, &body).is_ok() {
-        let verdict = run.oracle.isolation.as_ref().map(|it| it.entered(&project, &node));
-        if !run.send(role, body) {
-            return;
-        }
-        if let Some(Err(violation)) = verdict.filter(|_| enters) {
-            run.oracle.fail(violation);
-        }
+    } else if check_change(Some(&project), &run.state, node.id, &body).is_ok()
+        && run.send(role, body)
+    {
         run.oracle.isolation.iter_mut().filter(|_| adopts).for_each(|it| it.adopted(&node, false));
     }
 }
@@ -191,15 +180,38 @@ fn power(run: &mut Run) {
     });
 }
 
-fn open_console(run: &mut Run) {
-    let Some((node, (_, project))) = run.node().zip(project(run)) else { return };
-    if check_console(Some(&project), &run.state, &node).is_ok()
-        && let Some(Err(violation)) =
-            run.oracle.isolation.as_ref().map(|it| it.entered(&project, &node))
-    {
-        run.note(|| format!("{project} opens the console of {}", node.label()));
-        run.oracle.fail(violation);
+/// Gives an order, and runs a part of its plan.
+fn advance(run: &mut Run) {
+    provision(run);
+    (0..run.rng.u32(..12)).for_each(|_| run.work(0));
+}
+
+fn abort_step(run: &mut Run) {
+    advance(run);
+    run.request(command(run, ProvisionVerb::Abort));
+}
+
+fn fail_step(run: &mut Run) {
+    advance(run);
+    (0..2).for_each(|_| run.work(100));
+}
+
+/// Gives some nodes to a lessee at once. The cores of releases cannot read the command.
+pub(super) fn hand_over(run: &mut Run) {
+    let mut nodes: Vec<_> = run.state.nodes().map(|it| it.id).collect();
+    nodes.retain(|_| run.chance(50));
+    let lessee = Some(run.pick(&LESSEES).to_owned());
+    if run.state.labels_writes() {
+        run.request(CommandBody::HandOverNodes { nodes, owner: None, lessee });
     }
+}
+
+pub(super) fn lease_until_undeployed(run: &mut Run) {
+    let changes = vec![FieldChange::Lessee("red".to_owned())];
+    let body = CommandBody::UpdateNode { node: run.node_id(), expected_version: None, changes };
+    let mut terms = Terms::default();
+    terms.automatic_lessee = run.state.labels_writes().then_some(true);
+    run.request(body.with_terms(terms, run.state.feature_level()));
 }
 
 /// The slot's machine was deployed after the backup. The operator adopts it, as the manual says.
@@ -233,13 +245,10 @@ fn adopt_after_restore(run: &mut Run) {
     machine.vlans = [vlan; PORTS];
     machine.boot_system();
     machine.boots_agent = false;
-    if let Some(isolation) = &mut run.oracle.isolation {
-        isolation.adopted(&node, true);
-        isolation.follow(&run.state);
-    }
+    run.oracle.isolation.iter_mut().for_each(|it| it.adopted(&node, true));
     run.finish();
-    let error = run.node().and_then(|it| it.last_error.clone());
-    if error.is_some_and(|it| it.contains("before the restore")) {
+    // The backup has the VLAN as an earlier tenant's.
+    if run.state.failure_reason(node.id) == Some(Reason::NetworkOfAnother.as_str()) {
         share_vlan(run, Some(vlan));
         run.request(adopt);
         run.finish();

@@ -1,118 +1,73 @@
-//! The invariants of tenant isolation, checked against the switch ports and the running code.
+//! The invariants of tenant networks that need several machines, or their running code. The
+//! exhaustive search in [`crate::tenures`] has those of one node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bessemer_domain::State;
-use bessemer_domain::machine::rules::tenancy::Inherited;
-use bessemer_domain::model::ids::CommandId;
-use bessemer_domain::model::node::{Node, ProvisionState, Step, StepStatus};
+use bessemer_domain::model::node::{Node, ProvisionState};
+use bessemer_domain::{CommandBody, State};
 
 use crate::invariants::{Verdict, Violation};
 use crate::search::fleet::{Machine, Running, Segment, machine_of};
 
 const ONE_PROJECT: &str = "one_project_per_network";
 const OWN_NETWORK: &str = "code_stays_on_its_network";
-const CLOSED_DISKS: &str = "used_disks_stay_closed";
 
-/// The project whose code and data are on a machine's disks.
+/// The project whose system is on a machine.
 #[derive(Debug, Default)]
 struct Occupant {
     project: String,
-    is_owner: bool,
-    /// The node's last owner while the project had it.
-    owner: String,
-    /// The networks that it was given while it had the node.
-    networks: BTreeSet<Segment>,
     is_adopted_after_restore: bool,
-    /// The last deployment that was requested while the project had the node.
-    deployment: Option<CommandId>,
 }
 
 #[derive(Debug, Default)]
 pub(in crate::search) struct Isolation {
     occupants: BTreeMap<usize, Occupant>,
-    /// The project for which each VIF was attached to a machine.
-    vif_projects: BTreeMap<(usize, String), String>,
+    /// The owner and the lessee of each machine after the last command.
+    projects: BTreeMap<usize, (String, String)>,
     /// The machines that break each invariant now. Only the start of a violation is reported.
     broken: BTreeSet<(&'static str, usize)>,
     has_changed_hands: bool,
 }
 
 impl Isolation {
-    pub(in crate::search) fn vif_attached(&mut self, id: &str, node: &Node) {
-        let attached = machine_of(node).map(|it| ((it, id.to_owned()), tenant(node).to_owned()));
-        self.vif_projects.extend(attached);
-    }
-
-    /// An adoption gives the disks to the node's tenant. If they were that project's already, its
-    /// system may stay on the networks that it was given.
-    pub(in crate::search) fn adopted(&mut self, node: &Node, is_after_restore: bool) {
-        let Some(machine) = machine_of(node) else { return };
-        let earlier = self.occupants.remove(&machine).filter(|it| it.project == tenant(node));
-        let occupant = Occupant {
-            networks: earlier.map(|it| it.networks).unwrap_or_default(),
-            project: tenant(node).to_owned(),
-            is_owner: node.spec.lessee.is_empty(),
-            owner: node.spec.owner.clone(),
-            is_adopted_after_restore: is_after_restore,
-            ..Occupant::default()
-        };
-        self.occupants.insert(machine, occupant);
-    }
-
-    /// A project is given a way to the disks.
-    pub(in crate::search) fn entered(&self, project: &str, node: &Node) -> Verdict {
-        let Some(occupant) = machine_of(node).and_then(|it| self.occupants.get(&it)) else {
-            return Ok(());
-        };
-        // An owner controls the BMC of a machine that it leases out.
-        if project == occupant.owner || ["", project].contains(&occupant.project.as_str()) {
-            return Ok(());
-        }
-        Err(Violation::new(CLOSED_DISKS, "a project reaches the disks that another one has used"))
+    /// An adoption gives the system to the node's tenant.
+    pub(in crate::search) fn adopted(&mut self, node: &Node, is_adopted_after_restore: bool) {
+        let occupant = Occupant { project: tenant(node).to_owned(), is_adopted_after_restore };
+        self.occupants.extend(machine_of(node).map(|it| (it, occupant)));
     }
 
     /// Follows an accepted command.
-    pub(in crate::search) fn follow(&mut self, state: &State) {
+    pub(in crate::search) fn follow(&mut self, state: &State, body: &CommandBody) {
         self.has_changed_hands = false;
         for node in state.nodes() {
             let Some(machine) = machine_of(node) else { continue };
-            if node.deployment.is_some() {
-                self.follow_deployed(state, node, machine);
-            } else if node.provision.state == ProvisionState::Available {
+            let now = (node.spec.owner.clone(), node.spec.lessee.clone());
+            let (owner, lessee) = self.projects.insert(machine, now).unwrap_or_default();
+            if node.deployment.is_none() && node.provision.state == ProvisionState::Available {
                 self.occupants.remove(&machine);
+            } else if node.deployment.is_some() && !self.occupants.contains_key(&machine) {
+                self.adopted(node, false);
             }
-            let occupant = self.occupants.get_mut(&machine);
-            if let Some(occupant) = occupant.filter(|it| it.project == tenant(node)) {
-                occupant.owner.clone_from(&node.spec.owner);
-            }
-        }
-    }
-
-    /// The system of an operator or of the owner is handed over with its networks.
-    fn follow_deployed(&mut self, state: &State, node: &Node, machine: usize) {
-        if self.occupants.get(&machine).is_some_and(|it| is_replaced(state, node, it)) {
-            self.occupants.remove(&machine);
-        }
-        let is_new = !self.occupants.contains_key(&machine);
-        let occupant = self.occupants.entry(machine).or_default();
-        let vifs = &state.attachment(node.id).vifs;
-        if occupant.project.is_empty() || (occupant.is_owner && occupant.project == node.spec.owner)
-        {
-            let earlier = std::mem::replace(&mut occupant.project, tenant(node).to_owned());
-            occupant.is_owner = node.spec.lessee.is_empty();
-            self.has_changed_hands |= !is_new && earlier != occupant.project;
-            for vif in vifs.iter().filter(|_| !is_new) {
-                let project = self.vif_projects.entry((machine, vif.id.clone())).or_default();
-                if project.is_empty() || *project == earlier {
-                    project.clone_from(&occupant.project);
+            let Some(occupant) = self.occupants.get_mut(&machine) else { continue };
+            let earlier = if lessee.is_empty() { &owner } else { &lessee };
+            let is_running = node.deployment.is_some()
+                && ![ProvisionState::Deleting, ProvisionState::Error]
+                    .contains(&node.provision.state);
+            let is_handed_over = match body {
+                CommandBody::HandOverNodes { nodes, .. } if nodes.contains(&node.id) => {
+                    occupant.project == *earlier || (is_running && earlier == tenant(node))
                 }
+                _ => {
+                    is_running
+                        && lessee.is_empty()
+                        && occupant.project == owner
+                        && owner == node.spec.owner
+                }
+            };
+            if is_handed_over && occupant.project != tenant(node) {
+                tenant(node).clone_into(&mut occupant.project);
+                self.has_changed_hands = true;
             }
-        }
-        if occupant.project == tenant(node) {
-            occupant.is_owner = node.spec.lessee.is_empty();
-            occupant.networks.extend(configured(state, node));
-            occupant.deployment = node.deployment.as_ref().map(|it| it.id);
         }
     }
 
@@ -166,36 +121,10 @@ impl Isolation {
         if machine.running == Running::Agent && !machine.is_rescuing && !networks.is_empty() {
             return Some("the agent runs on a tenant's network");
         }
-        let occupant = self.project_of(machine).filter(|_| machine.running == Running::System)?;
-        let is_of_another = |id: &String| {
-            self.vif_projects
-                .get(&(machine.index, id.clone()))
-                .is_some_and(|it| !it.is_empty() && *it != occupant.project)
-        };
-        if machine.is_on_service_network() {
-            Some("a tenant's system runs on a service network")
-        } else if !networks.is_subset(&occupant.networks) {
-            Some("a former tenant's system is given a new network")
-        } else {
-            machine.vifs.iter().any(is_of_another).then_some("a system has another project's VIF")
-        }
+        let runs_system = self.project_of(machine).is_some() && machine.running == Running::System;
+        (runs_system && machine.is_on_service_network())
+            .then_some("a tenant's system runs on a service network")
     }
-}
-
-/// Whether an operator has overwritten or adopted a former tenant's system for the present tenant,
-/// or for the owner who hands it to that tenant.
-fn is_replaced(state: &State, node: &Node, occupant: &Occupant) -> bool {
-    let Some((deployment, plan)) = node.deployment.as_ref().zip(node.plan.as_ref()) else {
-        return false;
-    };
-    let is_written = plan.id == deployment.id
-        && plan.steps.iter().any(|it| {
-            it.step == Step::TearDownAgent && matches!(it.status, StepStatus::Done { .. })
-        });
-    (is_written || node.provision.state == ProvisionState::Adopting)
-        && occupant.project != tenant(node)
-        && occupant.deployment != Some(deployment.id)
-        && state.inherited(node) != Some(Inherited::FromLessee)
 }
 
 fn tenant(node: &Node) -> &str {

@@ -170,7 +170,7 @@ impl Oracle {
             let Some((old, new)) = before.node(id).zip(after.node(id)) else { continue };
             self.node_changed(&event.record.event, old, new, after, machines);
         }
-        self.isolation.iter_mut().for_each(|it| it.follow(after));
+        self.isolation.iter_mut().for_each(|it| it.follow(after, body));
         self.judge_isolation(after, machines);
         self.note_order(body, before, after, machines);
         self.systems.accepted(body, events, (before, after), machines);

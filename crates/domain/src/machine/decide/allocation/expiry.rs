@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{existing, released};
 use crate::machine::decide::decision::Decision;
-use crate::machine::decide::handover;
+use crate::machine::decide::request;
 use crate::machine::{Event, SealedEvent, State, Subject};
 use crate::model::allocation::Expiry;
 use crate::model::ids::AllocationId;
@@ -60,7 +60,7 @@ pub(super) fn without_request(state: &State, node: &Node) -> Option<Event> {
     if !holder.is_empty() && !["", holder].contains(&node.spec.lessee.as_str()) {
         return None;
     }
-    handover::without_request(node)
+    request::without_request(node)
 }
 
 /// Cancels the expiry for each node that `events` have given a deployment, by whichever order.

@@ -158,6 +158,7 @@ pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
     // A project that has lost the node cannot undeploy it.
     let is_lost = state.feature_level >= FeatureLevel::ISOLATES_TENANTS
         && state.former_user(node) == Some(&existing(state, id)?.spec.owner);
+    let is_lost = is_lost || state.has_foreign_allocation(node);
     if !is_idle(node.provision.state) && node.maintenance.is_none() && !is_lost {
         return Err(Rejection::IllegalTransition {
             node: node.label(),
@@ -182,7 +183,7 @@ pub(super) fn delete_all(state: &State, ids: &BTreeSet<AllocationId>) -> Decisio
 }
 
 /// The events that end a node's allocation, if it has one.
-pub(super) fn released(node: &Node) -> Vec<(Subject, Event)> {
+pub(crate) fn released(node: &Node) -> Vec<(Subject, Event)> {
     let Some(id) = node.allocation else { return Vec::new() };
     vec![
         (Subject::Allocation(id), Event::AllocationDeleted {}),

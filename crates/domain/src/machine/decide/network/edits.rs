@@ -156,8 +156,9 @@ pub(in crate::machine::decide) fn detach_vifs(
             added.push((subject.clone(), Event::NetworkForgotten {}));
         }
         let has_lost_project = detaches_all && node.spec.departed(new).next().is_some();
-        let has_changed_hands =
-            node.deployment.is_none() && (new.tenant() != node.spec.tenant() || has_lost_project);
+        let has_changed_hands = !state.labels_writes()
+            && node.deployment.is_none()
+            && (new.tenant() != node.spec.tenant() || has_lost_project);
         let ended = attachment.vifs.iter().filter(|vif| {
             is_undeployed
                 || !new.network_backend().is_some_and(Backend::has_vifs)

@@ -10,9 +10,7 @@ use super::placement::placement;
 use super::vlans;
 use crate::machine::State;
 use crate::model::ids::NodeId;
-use crate::model::network::{
-    Backend, Binding, Network, NetworkUser, Placement, Reset, Switchport, parse_vlans,
-};
+use crate::model::network::{Backend, Binding, Network, NetworkUser, Placement, Reset, Switchport};
 use crate::model::node::{Node, ProvisionState};
 use crate::model::site::settings::SHARED_VLANS;
 use crate::model::{FeatureLevel, Problem, Reason};
@@ -87,13 +85,6 @@ fn segments(binding: &Binding) -> Vec<Segment> {
     }
 }
 
-/// The project that has the VLANs which a move has recorded for `recorded`. A system that the owner
-/// hands to a lessee takes its VLANs along.
-pub(super) fn holder<'a>(state: &'a State, node: &'a Node, recorded: &'a str) -> &'a str {
-    let is_handed_over = recorded == node.spec.owner && state.inherited(node).is_some();
-    if recorded.is_empty() || is_handed_over { state.user_of(node) } else { recorded }
-}
-
 fn user_in(state: &State, node: &Node, placement: &Placement, binding: &Binding) -> NetworkUser {
     let Binding::Vlans { setting, .. } = binding else {
         return NetworkUser::Project(state.user_of(node).to_owned());
@@ -112,7 +103,7 @@ fn tenant_of(
     setting: &Switchport,
 ) -> Option<NetworkUser> {
     let usage = placement.usage.as_ref().filter(|it| it.ports.values().any(|it| it == setting))?;
-    Some(NetworkUser::Project(holder(state, node, &usage.project).to_owned()))
+    Some(NetworkUser::Project(state.tenancy(node).holder(state, node, &usage.project).to_owned()))
 }
 
 /// A move from below feature level 7 has recorded no user.
@@ -150,7 +141,8 @@ fn claims<'a>(
 fn held_by<'a>(state: &'a State, node: &'a Node) -> impl Iterator<Item = Claim> {
     let latest = state.attachment(node.id).latest().filter(|it| it.network != Network::Tenant);
     let usage = latest.and_then(|it| it.usage.as_ref()).filter(|usage| {
-        node.deployment.is_some() && holder(state, node, &usage.project) == state.user_of(node)
+        node.deployment.is_some()
+            && state.tenancy(node).holder(state, node, &usage.project) == state.user_of(node)
     });
     let vlans = usage.into_iter().flat_map(|it| it.ports.values()).flat_map(Switchport::vlans);
     let kept =
@@ -189,7 +181,7 @@ fn conflicts_of(state: &State, claimed: &[(&Node, BTreeSet<Claim>)]) -> BTreeSet
             }
         }
     }
-    let shared = parse_vlans(state.site().value(SHARED_VLANS.name)).unwrap_or_default();
+    let shared = vlans::shared_vlans(state);
     let mut conflicts = BTreeSet::new();
     for (node, claims) in claimed {
         let reserved = vlans::configured_vlans(state, node);
@@ -252,8 +244,7 @@ pub(super) fn check_target(state: &State, node: &Node, target: &Placement) -> Re
 
 /// Replaces the remedy for a left-over network, which cannot be changed under an earlier system.
 pub(super) fn left_over(state: &State, node: &Node, mut problem: Problem) -> Problem {
-    let is_replacing =
-        node.deployment.is_some() && state.parts(node.id).tenancy.uncleaned.is_some();
+    let is_replacing = node.deployment.is_some() && state.tenancy(node).has_remains(node);
     let corrects_backup =
         node.provision.state == ProvisionState::Adopting && state.attachment(node.id).is_stale;
     if state.feature_level >= FeatureLevel::ISOLATES_TENANTS
@@ -263,6 +254,8 @@ pub(super) fn left_over(state: &State, node: &Node, mut problem: Problem) -> Pro
         "the node has an earlier tenant's system and networks; undeploy it first, or give the \
          node back to that project"
             .clone_into(&mut problem.message);
+        let remedy = ", or hand them to its tenant with `bessemer node set --keep-system`";
+        problem.message.extend(state.labels_writes().then_some(remedy));
     }
     problem
 }

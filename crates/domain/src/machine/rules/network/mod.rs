@@ -14,4 +14,6 @@ pub(crate) use self::placement::{check_new_system, check_placement, placement, t
 pub(crate) use self::plan::add_network_steps;
 pub use self::plan::{check_deployment, check_plan};
 pub use self::settings::{configured_network, service_networks, service_url};
-pub(crate) use self::vlans::{check_site_vlan, idle_vlan};
+pub(crate) use self::vlans::{
+    USED_BEFORE, check_site_vlan, idle_vlan, shared_vlans, tenant_settings,
+};

@@ -135,7 +135,9 @@ pub(crate) fn check_placement(
         checked.map_err(|invalid| not_configured(format!("a port's {invalid}")))?;
         isolation::check_target(state, node, target)?;
         if backend == Backend::SwitchService && is_for_tenant {
-            vlans::check_not_left_over(state, node)
+            state
+                .tenancy(node)
+                .check_switchports(state, node)
                 .map_err(|it| isolation::left_over(state, node, it))?;
         }
     } else if backend == Backend::SwitchService && is_for_tenant {
@@ -167,7 +169,7 @@ pub(crate) fn check_new_system(
     backend: Backend,
 ) -> Result<(), Problem> {
     let vifs = &state.attachment(node.id).vifs;
-    if let Some(vif) = vifs.iter().find(|vif| vif.is_left_over(&node.spec)) {
+    if let Some(vif) = vifs.iter().find(|vif| state.tenancy(node).is_left_over(state, node, vif)) {
         let id = &vif.id;
         let problem = not_configured(format!("VIF {id} is an earlier tenant's; detach it"));
         return Err(isolation::left_over(state, node, problem));

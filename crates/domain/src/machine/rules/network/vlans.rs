@@ -1,8 +1,7 @@
 //! The VLANs that the switch service sets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::isolation::holder;
 use super::settings::not_configured;
 use super::{configured_network, level_6};
 use crate::machine::State;
@@ -14,7 +13,7 @@ use crate::model::node::Node;
 use crate::model::port::PortSpec;
 use crate::model::site::Site;
 use crate::model::site::settings::{IDLE_VLAN, SHARED_VLANS, vlan_key};
-use crate::model::{Invalid, Problem, Reason};
+use crate::model::{Invalid, Problem};
 
 fn configured(state: &State, node: &Node, network: Network) -> Result<Switchport, Problem> {
     let (key, value) = configured_network(state, node, Backend::SwitchService, network)?;
@@ -70,16 +69,18 @@ pub(super) fn bindings(
     Ok(bindings)
 }
 
-pub(super) fn tenant_settings(state: &State, node: &Node) -> BTreeMap<String, Switchport> {
+pub(crate) fn tenant_settings(state: &State, node: &Node) -> BTreeMap<String, Switchport> {
     let ports = state.ports().of(node.id).map(|port| &port.spec);
     ports.filter_map(|port| Some((port.address.to_string(), Switchport::of(port).ok()??))).collect()
 }
 
-/// The tenant's settings. On any other network, the last tenant's settings that are still unedited.
+/// The tenant's settings. On any other network, those to which its system returns.
 pub(super) fn usage(state: &State, node: &Node, network: Network) -> Option<Usage> {
     let ports = tenant_settings(state, node);
     let usage = if network == Network::Tenant {
         Usage { project: state.user_of(node).to_owned(), ports }
+    } else if node.deployment.is_none() && state.labels_writes() {
+        return None;
     } else {
         let mut last = state.attachment(node.id).latest()?.usage.clone()?;
         last.ports.retain(|address, setting| ports.get(address) == Some(setting));
@@ -111,37 +112,12 @@ pub(crate) fn check_site_vlan(state: &State, site: &Site, key: &str) -> Result<(
 }
 
 /// Events store the text.
-pub(super) const USED_BEFORE: &str = "which the node's previous tenant used; an operator must give \
+pub(crate) const USED_BEFORE: &str = "which the node's previous tenant used; an operator must give \
                                       another VLAN, or remove the switchport and set it again";
 
-/// Checks that no port still has the setting of an earlier tenant.
-pub(super) fn check_not_left_over(state: &State, node: &Node) -> Result<(), Problem> {
-    let tenant = state.user_of(node);
-    let last = state.attachment(node.id).latest().and_then(|it| it.usage.as_ref());
-    let is_of_another = |usage: &&Usage| {
-        let project = holder(state, node, &usage.project);
-        !tenant.is_empty() && !project.is_empty() && project != tenant
-    };
-    let Some(last) = last.filter(is_of_another) else { return Ok(()) };
-    let shared = parse_vlans(state.site().value(SHARED_VLANS.name)).unwrap_or_default();
-    for (address, setting) in tenant_settings(state, node) {
-        if last.ports.get(&address) == Some(&setting)
-            && let Some(vlan) = setting.vlans().find(|vlan| !shared.contains(vlan))
-        {
-            // After a restore, no edit of a port is recorded until the ports have moved.
-            let message = if state.attachment(node.id).is_stale || state.is_held(node.id) {
-                format!(
-                    "port {address} has VLAN {vlan}, which an earlier tenant used before the \
-                     restore; an operator must give another VLAN or, if this one is the present \
-                     tenant's, add it to {SHARED_VLANS} until the node is active"
-                )
-            } else {
-                format!("port {address} has VLAN {vlan}, {USED_BEFORE}")
-            };
-            return Err(Problem { reason: Reason::NetworkOfAnother, message });
-        }
-    }
-    Ok(())
+/// The VLANs that several projects may use.
+pub(crate) fn shared_vlans(state: &State) -> BTreeSet<u16> {
+    parse_vlans(state.site().value(SHARED_VLANS.name)).unwrap_or_default().into_iter().collect()
 }
 
 /// The idle and service VLANs that the site and the node configure.

@@ -1,21 +1,21 @@
-//! The users of the node. Writes `allocation`.
+//! The users of the node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
-use super::NodeChange;
 use crate::machine::Event;
+use crate::machine::record::NodeChange;
+use crate::machine::record::tenures::is_cleaning_unfinished;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{
     DeployInterface, Deployment, ManagementChange, Node, NodeSpec, PlanKind, PowerState,
-    ProvisionState, Step, StepStatus,
+    ProvisionState, Step,
 };
 use crate::model::{FeatureLevel, Revision};
 
 /// Stands for several projects, or for one that was not recorded. No project has this name.
-const UNKNOWN: &str = "*";
+pub(super) const UNKNOWN: &str = "*";
 
 /// The node's data when its lessee last changed. The new lessee must not see it. The names are
 /// stored.
@@ -72,13 +72,13 @@ pub(crate) struct Tenancy {
 }
 
 impl Tenancy {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    pub(super) fn fold(
+    pub(crate) fn fold(
         &mut self,
-        node: &mut Node,
+        node: &Node,
         previous: Option<&Deployment>,
         change: &NodeChange<'_>,
     ) {
@@ -90,8 +90,6 @@ impl Tenancy {
             self.earlier_system_until = Some(change.record.revision);
         }
         match change.event() {
-            Event::NodeAllocated { allocation } => node.allocation = Some(*allocation),
-            Event::NodeReturned {} => node.allocation = None,
             Event::NodeUpdated { spec, .. } => {
                 self.note_update(node, previous, spec, change);
                 if isolates {
@@ -236,7 +234,7 @@ impl Tenancy {
         let basis = recorded.min_by_key(|(old, _)| !keeps_drive(old, new));
         let Some((old, user)) = basis else { return };
         // An update of a project's image gives nobody else access.
-        let is_update = !user.is_empty() && drive_contents(new).is_empty();
+        let is_update = !user.is_empty() && new.spec.drive_contents().is_empty();
         if continues(old, new) || (isolates && (is_update || leaves_disks(new))) {
             self.deployments.insert(new.id, user);
         } else if isolates && user != node.spec.tenant() {
@@ -307,7 +305,7 @@ impl Tenancy {
 /// Whether a rebuild is for the user of the old deployment. An entirely new config drive gives
 /// access to a different user, regardless of the image.
 fn continues(old: &Deployment, new: &Deployment) -> bool {
-    if drive_contents(new).is_empty() {
+    if new.spec.drive_contents().is_empty() {
         new.source() == old.source()
     } else {
         keeps_drive(old, new)
@@ -317,12 +315,6 @@ fn continues(old: &Deployment, new: &Deployment) -> bool {
 /// Whether such a plan is part of no deployment.
 fn is_routine(kind: PlanKind) -> bool {
     [PlanKind::Verify, PlanKind::Inspect, PlanKind::Clean].contains(&kind)
-}
-
-fn is_cleaning_unfinished(node: &Node) -> bool {
-    let plan = node.plan.iter().filter(|it| it.kind == PlanKind::Clean);
-    node.provision.state != ProvisionState::Available
-        && plan.flat_map(|it| &it.steps).any(|it| !matches!(it.status, StepStatus::Done { .. }))
 }
 
 /// Whether the machine no longer runs what it has booted before.
@@ -339,19 +331,6 @@ fn leaves_disks(new: &Deployment) -> bool {
 }
 
 pub(crate) fn keeps_drive(old: &Deployment, new: &Deployment) -> bool {
-    let kept = drive_contents(new);
-    drive_contents(old).iter().any(|part| kept.contains(part))
-}
-
-/// The parts of a config drive that a rebuild keeps separately, except for the machine's names.
-fn drive_contents(deployment: &Deployment) -> Vec<Value> {
-    const NAMES: [&str; 5] = ["uuid", "name", "hostname", "local-hostname", "local_hostname"];
-    let Some(drive) = &deployment.spec.config_drive else { return Vec::new() };
-    let meta_data = drive.meta_data.iter().filter(|(key, _)| !NAMES.contains(&key.as_str()));
-    let documents = [json!(drive.user_data), json!(drive.network_data), json!(drive.vendor_data)];
-    meta_data
-        .map(|entry| json!(entry))
-        .chain(documents.into_iter().filter(|document| !document.is_null()))
-        .chain(drive.files.iter().map(|file| json!(file)))
-        .collect()
+    let kept = new.spec.drive_contents();
+    old.spec.drive_contents().iter().any(|part| kept.contains(part))
 }

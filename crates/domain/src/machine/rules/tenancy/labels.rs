@@ -1,0 +1,176 @@
+//! The access rule, applied to the labels of a node's items.
+
+use std::sync::Arc;
+
+use super::{Inherited, Past, TenancyRecord};
+use crate::machine::State;
+use crate::machine::record::Tenures;
+use crate::machine::record::tenures::{is_routine, may_be_running};
+use crate::machine::rules::network::shared_vlans;
+use crate::model::network::{Backend, Switchport, Vif};
+use crate::model::node::{Deployment, ManagementChange, Node};
+use crate::model::order::Terms;
+use crate::model::tenure::{Item, Label, Party, Tenure};
+use crate::model::{Problem, Reason, Revision};
+
+impl Tenures {
+    /// The tenures of the data that is part of no deployment. An owner prepares the machine for
+    /// all of its lessees, but not for the next owner.
+    fn remains(&self, node: &Node) -> impl Iterator<Item = &Tenure> {
+        let prepared = self.label(&Item::Preparation).iter();
+        self.label(&Item::Disks)
+            .iter()
+            .chain(prepared.filter(|it| it.owner.name() != node.spec.owner))
+    }
+
+    /// Whether a network was set for another tenant than that of the node's system.
+    fn is_foreign(&self, state: &State, node: &Node, network: &Item) -> bool {
+        let user = state.user_of(node);
+        let prepared = Tenure::of(&node.spec).prepared();
+        self.label(network).iter().any(|it| it.tenant.name() != user && *it != prepared)
+    }
+
+    /// The node without the items whose labels fail the test.
+    fn restricted(&self, state: &State, node: &Node, test: impl Fn(&Label) -> bool) -> Node {
+        let shows = |item| test(self.label(&item));
+        let mut seen = node.clone();
+        let spec = Arc::make_mut(&mut seen.spec);
+        spec.instance_info.retain(|key, _| shows(Item::InstanceInfo(key.clone())));
+        spec.extra.retain(|key, _| shows(Item::Extra(key.clone())));
+        if !shows(Item::InstanceName) {
+            spec.instance_name.clear();
+        }
+        let has_system = state.deployments(node).all(|id| shows(Item::System(id)));
+        if seen.deployment.take_if(|it| !(has_system && shows(Item::Deployment(it.id)))).is_some() {
+            seen.allocation = None;
+        }
+        let has_failed = node.plan.as_ref().is_some_and(|it| it.error().is_some());
+        let plan =
+            seen.plan.take_if(|it| !shows(Item::Plan) && (has_failed || !is_routine(it.kind)));
+        // A later error repeats that of the plan.
+        seen.last_error.take_if(|_| !shows(Item::Error) || (has_failed && plan.is_some()));
+        let management = &mut seen.management;
+        management.virtual_media.take_if(|_| !shows(Item::Medium));
+        management.failure.take_if(|_| !shows(Item::ManagementError));
+        management.requests.retain(|it| {
+            !matches!(it.change, ManagementChange::VirtualMedia(Some(_)))
+                || shows(Item::MediumRequest)
+        });
+        seen
+    }
+}
+
+impl TenancyRecord for Tenures {
+    fn admits(&self, _: &State, node: &Node, project: &str, item: &Item) -> bool {
+        if *item == Item::Disks {
+            return self.remains(node).all(|it| it.admits(project));
+        }
+        self.label(item).admits(project)
+    }
+
+    fn seen_by(&self, state: &State, node: &Node, project: &str) -> Node {
+        self.restricted(state, node, |it| it.admits(project))
+    }
+
+    fn since_handover(&self, state: &State, node: &Node) -> Node {
+        let current = Tenure::of(&node.spec);
+        let is_prepared = |it: &Label| !current.is_lease() && it.belongs_to(&current.prepared());
+        self.restricted(state, node, |it| it.belongs_to(&current) || is_prepared(it))
+    }
+
+    fn past(&self, owner: &str, revision: Revision) -> Past {
+        self.history.past(owner, revision)
+    }
+
+    fn inherited(&self, state: &State, node: &Node) -> Option<Inherited> {
+        let current = Tenure::of(&node.spec);
+        let is_foreign = |item: fn(_) -> Item| {
+            state.deployments(node).any(|id| !self.label(&item(id)).belongs_to(&current))
+        };
+        if is_foreign(Item::System) {
+            return Some(Inherited::FromLessee);
+        }
+        is_foreign(Item::Deployment).then_some(Inherited::FromOwner)
+    }
+
+    fn user_of(&self, deployment: &Deployment, node: &Node) -> Option<&str> {
+        let mut users = self.label(&Item::System(deployment.id)).iter().map(|it| it.tenant.name());
+        users.find(|it| *it != node.spec.tenant() && !node.is_staging())
+    }
+
+    fn former_user<'a>(&'a self, state: &'a State, node: &Node) -> Option<&'a str> {
+        let previous = state.storage(node.id).previous_deployment();
+        self.user_of(previous.or(node.deployment.as_deref())?, node)
+    }
+
+    fn has_remains(&self, node: &Node) -> bool {
+        self.remains(node).any(|it| *it != Tenure::SITE)
+    }
+
+    fn awaits_cleaning(&self, node: &Node) -> bool {
+        self.remains(node).any(|it| it.tenant.name() != node.spec.tenant())
+    }
+
+    /// An operator allocates the site's own nodes for any project.
+    fn is_uncleaned_for(&self, node: &Node, project: &str) -> bool {
+        self.awaits_cleaning(node) && !self.remains(node).all(|it| it.admits(project))
+    }
+
+    fn is_cleaning_due(&self) -> bool {
+        self.is_cleaning_due
+    }
+
+    fn may_run_remains(&self, node: &Node) -> bool {
+        node.deployment.is_none() && may_be_running(node)
+    }
+
+    fn handover_warning(
+        &self,
+        state: &State,
+        node: &Node,
+        _: &Deployment,
+        terms: &Terms,
+    ) -> Option<String> {
+        let is_foreign = self.inherited(state, node) == Some(Inherited::FromLessee);
+        let current = Tenure::of(&node.spec);
+        let takes_system = terms.labels.iter().all(|it| it.system.belongs_to(&current));
+        let consequence = match takes_system {
+            true => "; undeploy a node before you hand it over",
+            false => {
+                ", and stays that lessee's because it keeps its config drive or other private \
+                 parts; name an image and reset config-drive, deploy-steps and options, or undeploy"
+            }
+        };
+        (is_foreign && (takes_system || !node.spec.lessee.is_empty())).then(|| {
+            format!(
+                "the deployment replaces an earlier lessee's system without cleaning its \
+                 data{consequence}"
+            )
+        })
+    }
+
+    fn is_left_over(&self, state: &State, node: &Node, vif: &Vif) -> bool {
+        self.is_foreign(state, node, &Item::Vif(vif.id.clone()))
+    }
+
+    /// The tenant reads the message, so it does not name the VLAN.
+    fn check_switchports(&self, state: &State, node: &Node) -> Result<(), Problem> {
+        let applies = node.spec.network_backend() == Some(Backend::SwitchService)
+            && Party::named(state.user_of(node)) != Party::Site;
+        for port in state.ports().of(node.id).filter(|_| applies) {
+            if let Ok(Some(setting)) = Switchport::of(&port.spec)
+                && self.is_foreign(state, node, &Item::Switchport(port.id))
+                && !shared_vlans(state).is_superset(&setting.vlans().collect())
+            {
+                let message = format!(
+                    "port {address} has the VLAN of the node's previous tenant; an operator must \
+                     set it again, to the same VLAN or another: bessemer port set {address} \
+                     --switchport access/native_vlan=N",
+                    address = port.spec.address
+                );
+                return Err(Problem { reason: Reason::NetworkOfAnother, message });
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,209 @@
+//! The real core with one node, and a conductor whose steps succeed.
+
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::conductor::Registration;
+use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PortId};
+use bessemer_domain::model::node::{Node, NodeSpec, PowerState, Step, StepReport, StepResult};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::port::PortSpec;
+use bessemer_domain::model::site::SiteCommand;
+use bessemer_domain::queries::access::check_change;
+use bessemer_domain::queries::effects::{Effect, effect};
+use bessemer_domain::{Command, CommandBody, Event, FeatureLevel, SealedEvent, State, Timestamp};
+use uuid::Uuid;
+
+use super::oracle::{Kind, Party, SITE};
+
+pub(super) const NODE: NodeId = NodeId::new(Uuid::from_u128(1));
+pub(super) const PORT: PortId = PortId::new(Uuid::from_u128(2));
+const INCARNATION: Incarnation = Incarnation::new(Uuid::nil());
+
+const SETTINGS: [(&str, &str); 5] = [
+    ("ironic_networking.url", "http://switches"),
+    ("ironic_networking.idle_network", "access/native_vlan=9"),
+    ("ironic_networking.provisioning_network", "access/native_vlan=10"),
+    ("neutron.url", "http://neutron"),
+    ("neutron.provisioning_network", "provisioning"),
+];
+
+/// A rule that a search can leave out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rule {
+    /// Each write gets a label.
+    Label,
+    /// A project reads and enters only what has its label.
+    Access,
+    /// A rebuild keeps the labels of what it inherits.
+    Rebuild,
+    /// The items of a tenant that has left are removed.
+    Sweep,
+    /// A hand-over changes labels.
+    HandOver,
+}
+
+#[derive(Clone)]
+pub(super) struct Cluster {
+    pub(super) state: State,
+    /// The events since the last action began.
+    pub(super) events: Vec<SealedEvent>,
+    without: Option<Rule>,
+    commands: u64,
+}
+
+fn conductor() -> ConductorId {
+    ConductorId::try_new("c1").expect("a valid name")
+}
+
+pub(super) const fn order(verb: ProvisionVerb) -> CommandBody {
+    CommandBody::Provision { node: NODE, expected_version: None, verb }
+}
+
+impl Cluster {
+    /// A cluster whose node is `available`.
+    pub(super) fn new(world: Kind, feature_level: FeatureLevel, without: Option<Rule>) -> Self {
+        let mut cluster =
+            Self { state: State::default(), events: Vec::new(), without, commands: 100 };
+        let registration = Box::new(Registration {
+            incarnation: INCARNATION,
+            conductor_group: String::new(),
+            hardware_types: ["fake".to_owned()].into(),
+            address: "http://c1".to_owned(),
+        });
+        let values = SETTINGS.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
+        let mut spec = Box::new(NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() });
+        for (kind, name) in [(Kind::Vlan, "ironic-networking"), (Kind::Vif, "neutron")] {
+            spec.interfaces.extend((world == kind).then(|| ("network".into(), name.into())));
+        }
+        let mut port = PortSpec::new(NODE, "52:54:00:00:00:01".parse().expect("an address"));
+        let link = [("switch_id", "02:00:00:00:00:01"), ("port_id", "p1")];
+        port.local_link_connection.extend(link.map(|(key, value)| (key.into(), value.into())));
+        for body in [
+            CommandBody::InitialiseCluster { cluster_id: Uuid::nil().into(), feature_level },
+            CommandBody::RegisterConductor { conductor: conductor(), registration },
+            CommandBody::ChangeSite { changes: vec![SiteCommand::Set { values }] },
+            CommandBody::CreateNode { node: NODE, name: None, spec, ports: Vec::new() },
+            CommandBody::CreatePort { port: PORT, spec: Box::new(port) },
+        ] {
+            cluster.expect(body);
+        }
+        for verb in [ProvisionVerb::Manage, ProvisionVerb::Provide] {
+            cluster.expect(order(verb));
+            while let Some(step) = cluster.start_step() {
+                cluster.complete(&step);
+            }
+        }
+        cluster.events.clear();
+        cluster
+    }
+
+    pub(super) fn node(&self) -> &Node {
+        self.state.node(NODE).expect("the node is never deleted")
+    }
+
+    /// The project to which the core restricts this caller.
+    pub(super) fn project(&self, caller: Party) -> Option<Party> {
+        Some(caller).filter(|it| *it != SITE && self.without != Some(Rule::Access))
+    }
+
+    pub(super) fn allows(&self, caller: Party, body: &CommandBody) -> bool {
+        check_change(self.project(caller), &self.state, NODE, body).is_ok()
+    }
+
+    /// `None` if the command is refused.
+    pub(super) fn send(&mut self, caller: Party, body: CommandBody) -> Option<()> {
+        self.allows(caller, &body).then_some(())?;
+        let body = body.for_project(self.project(caller), self.state.feature_level());
+        self.commands += 1;
+        let id = Uuid::from_u128(self.commands.into()).into();
+        let command = Command::new(id, "search", Timestamp::from_micros(self.commands), body);
+        let before = self.without.map(|rule| (rule, self.state.clone()));
+        let (outcome, events) = self.state.apply(&command);
+        match before {
+            Some((rule, state)) => self.state = without(rule, state, events),
+            None => self.events.extend(events),
+        }
+        outcome.ok().map(drop)
+    }
+
+    pub(super) fn expect(&mut self, body: CommandBody) {
+        let name = body.name();
+        assert!(self.send(SITE, body).is_some(), "{name} is refused: {:?}", self.node());
+    }
+
+    /// Does all work up to the next step, and starts that.
+    pub(super) fn start_step(&mut self) -> Option<Step> {
+        let node = NODE;
+        loop {
+            let body = match effect(&self.state, self.node(), &conductor(), INCARNATION)? {
+                Effect::Idle { .. } => return None,
+                Effect::Claim => CommandBody::ClaimNode {
+                    node,
+                    conductor: conductor(),
+                    incarnation: INCARNATION,
+                },
+                Effect::Release { epoch } => CommandBody::ReleaseNode { node, epoch },
+                Effect::SetPower { epoch, target, requested_at, .. } => {
+                    let requested_at = Some(requested_at);
+                    CommandBody::ReportPower {
+                        node,
+                        epoch,
+                        requested_at,
+                        result: Ok(target.state()),
+                    }
+                }
+                Effect::SetManagement { epoch, request } => {
+                    let request = Box::new(request);
+                    CommandBody::ReportManagement { node, epoch, request, failure: None }
+                }
+                Effect::MoveNetwork { epoch, id, .. } => {
+                    let observation = Box::new(Observation::NetworkMoved { id, failure: None });
+                    CommandBody::Observe { node, epoch, observation }
+                }
+                Effect::RunStep { step, .. } => {
+                    self.report(StepReport::Started);
+                    // The core fails a step at its start if the plan's checks do not hold.
+                    match self.node().current_step() {
+                        Some(_) => return Some(step),
+                        None => continue,
+                    }
+                }
+            };
+            self.expect(body);
+        }
+    }
+
+    pub(super) fn complete(&mut self, step: &Step) {
+        let result = match step {
+            Step::BootInstance => StepResult::Power(PowerState::On),
+            Step::TearDown | Step::TearDownAgent | Step::TearDownCleaning => {
+                StepResult::Power(PowerState::Off)
+            }
+            _ => StepResult::Done,
+        };
+        self.report(StepReport::Completed(Box::new(result)));
+    }
+
+    pub(super) fn report(&mut self, report: StepReport) {
+        let (plan, index, _) = self.node().current_step().expect("a step is running");
+        let epoch = self.node().epoch();
+        self.expect(CommandBody::ReportStep { node: NODE, epoch, plan: plan.id, index, report });
+    }
+}
+
+/// The state after a command's events, less those that the rule has caused.
+fn without(rule: Rule, mut state: State, events: Vec<SealedEvent>) -> State {
+    let is_update = |it: &SealedEvent| matches!(it.record.event, Event::NodeUpdated { .. });
+    let starts_with_update = events.first().is_some_and(is_update);
+    for (index, mut sealed) in events.into_iter().enumerate() {
+        match (rule, &mut sealed.record.event) {
+            (Rule::Label, Event::NodeLabelled { .. }) => continue,
+            (Rule::HandOver, Event::NodeHandedOver { .. }) => continue,
+            (Rule::Rebuild, Event::OperationStarted { order }) => order.labels = None,
+            (Rule::Sweep, Event::NodeUpdated { .. }) if starts_with_update && index > 0 => continue,
+            _ => {}
+        }
+        sealed.record.revision = state.tip().revision.next();
+        state.evolve(&sealed);
+    }
+    state
+}

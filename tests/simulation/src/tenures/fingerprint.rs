@@ -1,0 +1,89 @@
+//! Identifies the states that differ only in ids, times, marks and the names of projects.
+
+use std::fmt::Write;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use bessemer_domain::model::node::StepStatus;
+use serde_json::json;
+
+use super::Situation;
+use super::cluster::NODE;
+use super::oracle::{Kind, SITE};
+
+/// The start and the length of project names, ids and marks.
+const NAMES: [(&str, usize); 3] = [("@", 2), ("00000000-0000-", 36), ("300", 4)];
+
+/// The stored fields with revisions, which only the history reads.
+const OF_HISTORY: [&str; 3] = ["history", "earlier_system_until", "owner_changed_at"];
+
+pub(super) fn fingerprint(situation: &Situation) -> u64 {
+    let Situation { world, cluster, oracle, .. } = situation;
+    let node = cluster.node();
+    let state = &cluster.state;
+    let mut facts = json!(state.facts(NODE));
+    let mut record = facts["tenures"].take();
+    if record.is_null() {
+        record = facts["handover"].take();
+    }
+    let is_relevant = |name: &str| {
+        let is_of_errors = ["plan", "error", "last_error"].contains(&name);
+        !OF_HISTORY.contains(&name) && (*world == Kind::Error || !is_of_errors)
+    };
+    record.as_object_mut().into_iter().for_each(|it| it.retain(|name, _| is_relevant(name)));
+    if let Some(labels) = record.get_mut("labels").and_then(|it| it.as_array_mut()) {
+        labels.retain(|it| it[0].as_str().is_none_or(is_relevant));
+    }
+    let ids = [node.deployment.as_deref(), state.system(node).map(|it| it.deployment)];
+    // Feature level 7 keeps the users of all deployments since the last change of lessee.
+    if let Some(users) = record.get_mut("deployments").and_then(|it| it.as_object_mut()) {
+        users.retain(|id, _| ids.iter().flatten().any(|it| it.id.to_string() == *id));
+    }
+    let step = node.current_step().map(|it| (it.0.kind, it.1, it.2.status == StepStatus::Pending));
+    let job = node.allocation.and_then(|it| state.allocation(it)).map(|it| &it.spec.owner);
+    let power = node.power.state.filter(|_| *world == Kind::Medium);
+    let is_restored =
+        facts["system"].get("restored").or_else(|| facts.get("has_restored_deployment"));
+    let mut text = format!(
+        "{:?} {} {step:?} {power:?} {} {:?}",
+        oracle.projects,
+        node.provision.state,
+        is_restored.is_some(),
+        ids.map(|it| it.map(|it| it.id)),
+    );
+    let places =
+        [situation.requested(), situation.intact(), situation.basis(), situation.shown(SITE)];
+    let values = oracle.values.iter().map(|(mark, value)| {
+        (
+            value.kind,
+            places.each_ref().map(|it| it.contains(mark)),
+            oracle.disks.contains(mark),
+            mark,
+        )
+    });
+    for value in values.collect::<std::collections::BTreeSet<_>>() {
+        write!(text, "{value:?} {:?}", oracle.values[value.3]).expect("a string grows");
+    }
+    write!(text, "{job:?} {record} {}", facts["network"]).expect("a string grows");
+    hash_without_names(&text)
+}
+
+/// Hashes each name as the position of its first occurrence.
+fn hash_without_names(text: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    let mut seen = Vec::new();
+    let mut rest = text.as_bytes();
+    while let Some(first) = rest.first() {
+        let name = NAMES
+            .iter()
+            .find(|it| it.0.as_bytes()[0] == *first && rest.starts_with(it.0.as_bytes()));
+        let (token, tail) = rest.split_at(name.map_or(1, |it| it.1));
+        if name.is_some() {
+            seen.push(token);
+            seen.iter().position(|it| *it == token).hash(&mut hasher);
+        } else {
+            first.hash(&mut hasher);
+        }
+        rest = tail;
+    }
+    hasher.finish()
+}

@@ -1,0 +1,226 @@
+//! The holders of each written value, by the manual. Uses nothing of the core.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A project's name, or [`SITE`].
+pub(super) type Party = &'static str;
+pub(super) const SITE: Party = "";
+pub(super) const PARTIES: [Party; 4] = [SITE, "@a", "@b", "@c"];
+pub(super) const OF_SITE: Holders = Holders { tenant: SITE, owner: SITE };
+
+/// A number that identifies a value. It is a valid VLAN too.
+pub(super) type Mark = u16;
+pub(super) type Marks = BTreeSet<Mark>;
+const MARKS: std::ops::Range<Mark> = 3000..3009;
+/// All errors have the same text.
+pub(super) const ERROR: Mark = 3009;
+
+/// A kind of value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+pub enum Kind {
+    /// A config drive, and the system that has it.
+    System,
+    /// A key of `instance_info`.
+    Request,
+    /// A lessee's key of `extra`.
+    Note,
+    /// A volume target.
+    Volume,
+    /// A port's `switchport`.
+    Vlan,
+    /// A Neutron port.
+    Vif,
+    /// A virtual medium.
+    Medium,
+    /// An allocation.
+    Allocation,
+    /// A deployment's error.
+    Error,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Projects {
+    pub(super) owner: Party,
+    pub(super) lessee: Party,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Holders {
+    pub(super) tenant: Party,
+    pub(super) owner: Party,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Value {
+    pub(super) kind: Kind,
+    pub(super) readers: Holders,
+    /// The parties that may reach the disks while those have the value.
+    pub(super) users: Holders,
+    /// Whether it was written for whoever leases the node next.
+    pub(super) is_for_next: bool,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Oracle {
+    pub(super) projects: Projects,
+    pub(super) values: BTreeMap<Mark, Value>,
+    pub(super) disks: Marks,
+}
+
+pub(super) fn text(mark: Mark) -> String {
+    format!("mark-{mark}")
+}
+
+/// The marks in a JSON document.
+pub(super) fn marks_in(json: &str) -> Marks {
+    let tails = ["mark-", "\"native_vlan\":"].into_iter().flat_map(|it| json.split(it).skip(1));
+    tails.filter_map(|it| it.get(..4)?.parse().ok()).collect()
+}
+
+impl Projects {
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        PARTIES.into_iter().flat_map(|owner| PARTIES.map(|lessee| Self { owner, lessee }))
+    }
+
+    pub(super) fn holders(self) -> Holders {
+        let tenant = if self.lessee == SITE { self.owner } else { self.lessee };
+        Holders { tenant, owner: self.owner }
+    }
+}
+
+impl Holders {
+    /// The values that an operator has prepared for one owner are not for the next.
+    fn have_tenant_of(self, other: Self) -> bool {
+        self.tenant == other.tenant && (self.tenant != SITE || self.owner == other.owner)
+    }
+
+    pub(super) fn include(self, party: Party) -> bool {
+        self.tenant == party || self.owner == party
+    }
+}
+
+impl Oracle {
+    pub(super) fn tenant(&self) -> Party {
+        self.projects.holders().tenant
+    }
+
+    pub(super) fn write(&mut self, kind: Kind, is_for_next: bool) -> Mark {
+        let mark = MARKS.clone().find(|it| !self.values.contains_key(it)).expect("few values");
+        let mut readers = self.projects.holders();
+        if is_for_next && kind != Kind::Medium {
+            readers.tenant = SITE;
+        }
+        self.values.insert(mark, Value { kind, readers, users: readers, is_for_next });
+        mark
+    }
+
+    /// An owner's medium prepares the machine for all of its lessees.
+    pub(super) fn may_enter(&self, party: Party) -> bool {
+        self.disks.iter().map(|it| self.values[it]).all(|it| {
+            it.users.include(party)
+                || (it.is_for_next && [SITE, self.projects.owner].contains(&it.users.owner))
+        })
+    }
+
+    /// Gives the tenant what an operator has prepared.
+    pub(super) fn use_prepared(&mut self) {
+        let now = self.projects.holders();
+        for value in self.values.values_mut().filter(|it| it.kind != Kind::Medium) {
+            if value.is_for_next && value.readers.owner == now.owner {
+                *value = Value { readers: now, users: now, is_for_next: false, ..*value };
+            }
+        }
+    }
+
+    /// Follows each action that leaves the node without a deployment.
+    ///
+    /// All that the site still has on a node without an owner counts as prepared.
+    pub(super) fn undeployed(&mut self) {
+        for value in self.values.values_mut() {
+            value.is_for_next |= [Kind::Request, Kind::Vlan, Kind::Volume].contains(&value.kind)
+                && value.readers == OF_SITE;
+        }
+        if self.tenant() != self.projects.owner {
+            self.use_prepared();
+        }
+    }
+
+    /// The networks that a tenant's new system runs on are those of the present tenure.
+    pub(super) fn placed(&mut self) {
+        let now = self.projects.holders();
+        for value in
+            self.values.values_mut().filter(|it| [Kind::Vlan, Kind::Vif].contains(&it.kind))
+        {
+            if value.readers.tenant == now.tenant && now.tenant != SITE {
+                *value = Value { readers: now, users: now, is_for_next: false, ..*value };
+            }
+        }
+    }
+
+    /// A running system of the site takes along the VLAN that it is on, whoever that was set for.
+    pub(super) fn follow_system(&mut self, system: Mark) {
+        let users = self.values[&system].users;
+        for value in self.values.values_mut().filter(|it| it.kind == Kind::Vlan) {
+            if ![SITE, value.users.tenant].contains(&users.tenant) {
+                *value = Value { readers: users, users, is_for_next: false, ..*value };
+            }
+        }
+    }
+
+    /// A plain change. `running` has the marks of the node's deployments.
+    pub(super) fn change(&mut self, to: Projects, running: &Marks, is_free: bool) {
+        let from = std::mem::replace(&mut self.projects, to);
+        let old = from.holders();
+        let new = to.holders();
+        let is_leased_out =
+            from.lessee == SITE && to.lessee != SITE && [SITE, to.owner].contains(&from.owner);
+        let gives_system =
+            is_leased_out && running.iter().any(|it| self.values[it].users.have_tenant_of(old));
+        for value in self.values.values_mut() {
+            let is_attached = [Kind::Vlan, Kind::Vif, Kind::Volume].contains(&value.kind);
+            let is_left =
+                is_free && [Kind::System, Kind::Vif, Kind::Allocation].contains(&value.kind);
+            let is_owners_medium = value.kind == Kind::Medium && value.is_for_next;
+            let goes_with_system = [is_attached, !is_owners_medium];
+            for (it, goes) in
+                [&mut value.readers, &mut value.users].into_iter().zip(goes_with_system)
+            {
+                let stays = old != new && old.tenant == new.tenant;
+                if it.have_tenant_of(old) && (stays || (gives_system && goes)) {
+                    *it = new;
+                } else if old.owner == SITE && *it == OF_SITE && !is_left {
+                    it.owner = new.owner;
+                    it.tenant =
+                        if value.is_for_next && !is_owners_medium { SITE } else { new.owner };
+                }
+            }
+            if is_owners_medium && old.tenant == new.tenant && value.users.owner == old.owner {
+                value.users.owner = new.owner;
+            }
+        }
+    }
+
+    /// A change with `--keep-system`: each new project takes the place of the old one.
+    pub(super) fn hand_over(&mut self, to: Projects, running: &Marks) {
+        let old = self.projects.holders();
+        let new = to.holders();
+        let systems = running.iter().map(|it| self.values[it]).filter(|_| old == new);
+        let named: Vec<_> = systems.flat_map(|it| [it.readers, it.users]).collect();
+        for value in self.values.values_mut() {
+            let is_prepared = value.is_for_next && value.kind != Kind::Medium;
+            for it in [&mut value.readers, &mut value.users] {
+                if is_prepared {
+                    it.owner = if it.owner == old.owner { new.owner } else { it.owner };
+                } else if named.iter().any(|other| it.have_tenant_of(*other))
+                    || (old != new && it.have_tenant_of(old))
+                {
+                    *it = new;
+                } else if it.owner == old.owner && (old.owner != SITE || it.tenant == SITE) {
+                    it.tenant = if it.tenant == old.owner { new.owner } else { it.tenant };
+                    it.owner = new.owner;
+                }
+            }
+        }
+        self.projects = to;
+    }
+}
