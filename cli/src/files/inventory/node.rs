@@ -89,5 +89,17 @@ pub(crate) fn spec(node: &Value, lost: &mut Vec<String>) -> Result<NodeSpec, Str
             lost.push(format!("{field} `{name}`"));
         }
     }
+    if has_automatic_lessee(node) {
+        spec.automatic_lessee = node["provision_state"] == "active";
+        if !spec.automatic_lessee {
+            let lessee = std::mem::take(&mut spec.lessee);
+            lost.push(format!("lessee `{lessee}`, whose instance has ended"));
+        }
+    }
     Ok(spec)
+}
+
+/// Whether Ironic has set the lessee for an instance, and would remove it with that.
+pub(crate) fn has_automatic_lessee(node: &Value) -> bool {
+    node["driver_internal_info"]["automatic_lessee"] == true && !is_empty(&node["lessee"])
 }

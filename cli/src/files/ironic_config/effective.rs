@@ -23,7 +23,22 @@ pub(crate) fn with_defaults(mut options: Options) -> Options {
     for (section, option, value) in DEFAULTS {
         options.entry((section.to_owned(), option.to_owned())).or_insert_with(|| value.to_owned());
     }
+    merge_lessee_source(&mut options);
     options
+}
+
+/// Ironic has two options for one setting. A file with neither leaves it off, because a lessee can
+/// do more here than in Ironic.
+fn merge_lessee_source(options: &mut Options) {
+    let key = |option: &str| ("conductor".to_owned(), option.to_owned());
+    let Some(source) = options.remove(&key("automatic_lessee_source")) else { return };
+    let is_on = options.entry(key("automatic_lessee")).or_insert_with(|| "true".to_owned());
+    if source != "instance" {
+        "false".clone_into(is_on);
+    }
+    if !["instance", "none"].contains(&source.as_str()) {
+        options.insert(key("automatic_lessee_source"), source);
+    }
 }
 
 /// Takes the lines that affect data out of `left_out`, and adds what the options will do.
@@ -57,6 +72,15 @@ pub(crate) fn warnings(options: &Options, left_out: &mut Vec<String>) -> Vec<Str
              switched back",
         );
     }
+    match value("conductor", "automatic_lessee", "boolean") {
+        None => warnings.push(
+            "Ironic makes a Nova instance's project the lessee of its node; to keep that, set \
+             automatic_lessee = true in api.toml",
+        ),
+        Some(is_on) => warnings.extend((is_on == Ok(true.into())).then_some(
+            "automatic_lessee is on: an instance's project can rescue, rebuild and undeploy its node",
+        )),
+    }
     left_out.retain(|line| !line.starts_with("[conductor] automated_clean:"));
     let is_about_data = |line: &mut String| {
         line.split(':').next().is_some_and(|name| ABOUT_DATA.iter().any(|it| name.contains(it)))
@@ -84,6 +108,23 @@ mod tests {
         assert!(warnings.contains("erases whole disks"));
         let (api, ..) = translated("[deploy]\nerase_devices_priority = 0\n");
         assert!(api.contains("erase_devices_priority = 0"), "{api}");
+    }
+
+    #[test]
+    fn automatic_lessee_follows_both_options() {
+        for (lines, expected, is_left_out) in [
+            ("", None, false),
+            ("automatic_lessee=True", Some("true"), false),
+            ("automatic_lessee_source=instance", Some("true"), false),
+            ("automatic_lessee=false\nautomatic_lessee_source=instance", Some("false"), false),
+            ("automatic_lessee=true\nautomatic_lessee_source=none", Some("false"), false),
+            ("automatic_lessee_source=request", Some("false"), true),
+        ] {
+            let (api, warnings, left_out) = translated(&format!("[conductor]\n{lines}"));
+            let value = api.lines().find_map(|it| it.strip_prefix("automatic_lessee = "));
+            assert_eq!((value, !left_out.is_empty()), (expected, is_left_out), "{lines}");
+            assert_eq!(warnings.contains("automatic_lessee"), expected != Some("false"), "{lines}");
+        }
     }
 
     #[test]

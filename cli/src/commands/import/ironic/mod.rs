@@ -479,8 +479,16 @@ impl Run<'_> {
         }
     }
 
-    /// Creates the node in `enroll`.
     async fn node(&self, item: &Value, lost: &mut Vec<String>) -> Outcome {
+        let is_new = Box::pin(self.enroll(item, lost)).await?;
+        if !self.dry_run {
+            records::mark_automatic_lessee(&self.session.client, item).await?;
+        }
+        Ok(is_new)
+    }
+
+    /// Creates the node in `enroll`.
+    async fn enroll(&self, item: &Value, lost: &mut Vec<String>) -> Outcome {
         let (client, id) = (&self.session.client, text(item, "uuid"));
         let get = || client.get_node(v1::GetNodeRequest { node: id.clone(), ..Default::default() });
         if let Ok(node) = get().await {

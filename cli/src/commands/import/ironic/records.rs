@@ -12,7 +12,8 @@ use serde_json::{Map, Value};
 use super::text;
 use crate::arguments::to_struct;
 use crate::commands::import::takeover::SAVED_FLAGS;
-use crate::files::inventory::node::{OPTIONAL, SAME};
+use crate::files::inventory::node::{OPTIONAL, SAME, has_automatic_lessee};
+use crate::output::json;
 
 pub(super) async fn get(client: &Client, id: &str) -> Result<v1::Node, String> {
     let request = message!(v1::GetNodeRequest { node: id.to_owned() });
@@ -116,7 +117,9 @@ pub(super) async fn reset(
         node = client.get_node(message!(v1::GetNodeRequest { node: id.clone() })).await?;
     }
     // A change of project clears `instance_info`, so it comes first.
-    let version = update(client, id, node.version, &["owner", "lessee"], spec.clone()).await?;
+    let mut projects = vec!["owner", "lessee"];
+    projects.extend(spec.automatic_lessee.then_some("automatic_lessee"));
+    let version = update(client, id, node.version, &projects, spec.clone()).await?;
     let others = [
         "driver",
         "interfaces",
@@ -186,6 +189,33 @@ pub(super) async fn node_of(client: &Client, kind: &str, id: String) -> Result<S
         }
     };
     Ok(node.unwrap_or_default())
+}
+
+/// Marks a lessee that an earlier version has imported as permanent. Fails on a cluster that does
+/// not know the mark, and has ignored it in a new node.
+pub(super) async fn mark_automatic_lessee(client: &Client, item: &Value) -> Result<(), String> {
+    if !has_automatic_lessee(item) {
+        return Ok(());
+    }
+    let id = &text(item, "uuid");
+    let own = get(client, id).await?;
+    let spec = own.spec.unwrap_or_default();
+    if spec.automatic_lessee || item["lessee"] != spec.lessee {
+        return Ok(());
+    }
+    if json(&spec)["instance_info"]["project_id"] != item["instance_info"]["project_id"] {
+        let keep = if own.status.is_some_and(|it| it.deployment.is_some()) {
+            " --keep-system"
+        } else {
+            ""
+        };
+        return Err(format!(
+            "its lessee has outlasted its instance; run `bessemer node set {id} --unset lessee{keep}`"
+        ));
+    }
+    let spec = message!(v1::NodeSpec { automatic_lessee: true });
+    let marked = update(client, id, own.version, &["automatic_lessee"], spec).await;
+    marked.map(drop).map_err(|error| format!("its lessee would outlast its instance: {error}"))
 }
 
 pub(super) async fn set_login(
