@@ -102,6 +102,10 @@ impl Occupant {
         match step {
             Step::Create => *self = now,
             Step::Set(paths) => {
+                // A change of projects ends the allocation of the earlier one.
+                if paths.iter().any(|path| ["spec.owner", "spec.lessee"].contains(&path.as_str())) {
+                    self.allocation.retain(|_| !now.allocation.is_empty());
+                }
                 if paths.iter().any(|path| path == "spec.owner") {
                     self.owner = now.owner;
                 }

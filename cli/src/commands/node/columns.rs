@@ -171,7 +171,7 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("Resource class", spec.resource_class.clone()),
         ("Conductor group", spec.conductor_group.clone()),
         ("Owner", spec.owner.clone()),
-        ("Lessee", spec.lessee.clone()),
+        ("Lessee", lessee(&spec)),
         ("Shard", spec.shard.clone()),
         ("Parent node", spec.parent_node.clone()),
         ("Chassis", spec.chassis_id.clone()),
@@ -350,6 +350,11 @@ pub(crate) fn power_word(power: PowerState) -> &'static str {
         PowerState::On => "on",
         PowerState::Off => "off",
     }
+}
+
+fn lessee(spec: &NodeSpec) -> String {
+    let end = if spec.automatic_lessee { " (until undeployed)" } else { "" };
+    format!("{}{end}", spec.lessee)
 }
 
 #[cfg(test)]

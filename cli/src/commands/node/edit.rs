@@ -1,7 +1,7 @@
 //! `node create`, `node set` and `node delete`.
 
 use bessemer_proto::v1::{
-    CreateNodeRequest, DeleteNodeRequest, GetNodeRequest, Node, UpdateNodeRequest,
+    CreateNodeRequest, DeleteNodeRequest, GetNodeRequest, Node, NodeSpec, UpdateNodeRequest,
 };
 use prost_types::FieldMask;
 use uuid::Uuid;
@@ -61,11 +61,21 @@ pub(crate) struct Set {
     /// A field or key to remove, such as `owner`, `name` or `properties.memory_mb`; repeatable
     #[arg(long, value_name = "FIELD")]
     unset: Vec<String>,
+    /// With --lessee or --owner: give the new project all that the old one had, the running system
+    /// and its data included. Changes all nodes or none
+    #[arg(long)]
+    keep_system: bool,
+    /// Whether the lease ends when the node is undeployed
+    #[arg(long, value_name = "true|false")]
+    automatic_lessee: Option<bool>,
 }
 
 impl Set {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let update = self.update()?;
+        if self.keep_system {
+            return super::hand_over::run(session, &self.change, update).await;
+        }
         let ask = async |NodeRequest { node, command_id, version }| {
             let request = UpdateNodeRequest { command_id, node, version, ..update.clone() };
             Ok(session.client.update_node(request).await?)
@@ -81,6 +91,7 @@ impl Set {
         }
         let mut paths = self.spec.mask();
         paths.extend(self.name.as_ref().map(|_| "name".to_owned()));
+        paths.extend(self.automatic_lessee.map(|_| "spec.automatic_lessee".to_owned()));
         for field in &self.unset {
             let path = unset_path(field);
             if paths.contains(&path) {
@@ -88,13 +99,16 @@ impl Set {
             }
             paths.push(path);
         }
-        if paths.is_empty() {
+        if paths.is_empty() && !self.keep_system {
             return Err(Failure::refused("nothing to change")
                 .hint("name a field, for example --property memory_mb=4096 or --unset owner"));
         }
         Ok(UpdateNodeRequest {
             name: self.name.clone().unwrap_or_default(),
-            spec: Some(self.spec.spec()),
+            spec: Some(NodeSpec {
+                automatic_lessee: self.automatic_lessee == Some(true),
+                ..self.spec.spec()
+            }),
             update_mask: Some(FieldMask { paths }),
             ..UpdateNodeRequest::default()
         })

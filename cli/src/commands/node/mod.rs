@@ -10,6 +10,7 @@ pub(crate) mod enroll;
 mod erase_report;
 pub(crate) mod fan_out;
 mod firmware;
+mod hand_over;
 mod health;
 pub(crate) mod history;
 mod import;

@@ -78,6 +78,8 @@ fn routes() -> Vec<Route<Arc<Dashboard>>> {
         POST "/enroll" Operate => node::enroll::submit;
         POST "/selection" Operate => node::many::form;
         POST "/selection/{action}" Operate => node::many::act;
+        POST "/hand-over" Operate => node::hand_over::send;
+        GET "/nodes/{node}/hand-over" Operate => node::hand_over::form;
         GET "/nodes/{node}/edit" Operate => node::edit::form;
         POST "/nodes/{node}/edit" Operate => node::edit::save;
         GET "/nodes/{node}/network" Operate => node::network::form;

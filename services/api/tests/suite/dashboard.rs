@@ -415,6 +415,27 @@ async fn a_node_is_enrolled_and_edited_without_its_password_being_shown() {
 }
 
 #[tokio::test]
+async fn selection_is_handed_over_completely_or_not_at_all() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = Running::with_conductor(dir.path()).await;
+    running.create("m1").await;
+    running.create("m2").await;
+    let chosen = [("action", "hand-over"), ("node", "m1"), ("node", "m2")];
+    let form = running.submit("/selection", &running.dashboard, &chosen).await;
+    assert!(form.text().await.unwrap().contains("action=\"/hand-over\""));
+    for (nodes, project, status, lessee) in
+        [("m1 m3", "red", 404, ""), ("m1 m2", "", 400, ""), ("m1 m2", "red", 200, "red")]
+    {
+        let fields = [("nodes", nodes), ("role", "lessee"), ("project", project)];
+        let response = running.submit("/hand-over", &running.dashboard, &fields).await;
+        assert_eq!(response.status(), status, "{}", response.text().await.unwrap());
+        for node in ["m1", "m2"] {
+            assert_eq!(running.get(node).await.spec.unwrap().lessee, lessee);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_selection_is_acted_on_and_the_table_is_sorted_and_paged() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::with_conductor(dir.path()).await;

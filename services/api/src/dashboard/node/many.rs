@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::act::send;
 use super::form::Fields;
 use super::verb::Action;
-use super::{preview, retry};
+use super::{hand_over, preview, retry};
 use crate::dashboard::layout::{Page, Tab, natural_key};
 use crate::dashboard::problem::Problem;
 use crate::dashboard::{Dashboard, Shared};
@@ -31,13 +31,14 @@ pub(in crate::dashboard) fn actions() -> Markup {
         select name="action" aria-label="Action for the selected nodes" required {
             option value="" { "With the selected…" }
             @for action in Action::all() { option value=(action.name()) { (action.title()) } }
+            option value=(hand_over::NAME) { (hand_over::TITLE) }
         }
         button { "Continue…" }
     }
 }
 
 /// The selected nodes, each once, by name.
-fn selected<'a>(
+pub(super) fn selected<'a>(
     dashboard: &Dashboard,
     references: impl Iterator<Item = &'a str>,
 ) -> Result<Vec<Node>, Problem> {
@@ -72,6 +73,10 @@ pub(in crate::dashboard) async fn form(
     let values = |name: &'static str| {
         pairs.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     };
+    if values("action").next() == Some(hand_over::NAME) {
+        let nodes = selected(&dashboard, values("node"))?;
+        return Ok(hand_over::page(&dashboard, &nodes, &hand_over::Fields::default(), None));
+    }
     let action = action(values("action").next().unwrap_or_default())?;
     let nodes = selected(&dashboard, values("node"))?;
     let include_allocated = values("include_allocated").any(|it| it == "true");

@@ -5,6 +5,7 @@ pub(super) mod edit;
 pub(super) mod enroll;
 pub(super) mod erase_report;
 mod form;
+pub(super) mod hand_over;
 mod health;
 mod history;
 pub(super) mod logs;

@@ -31,6 +31,7 @@ pub(super) fn head(known: &NodeData, may_act: bool) -> Markup {
             div.actions role="group" aria-label="What can be done" {
                 a.button href=(format!("/nodes/{}/edit", known.metadata().id)) { "Edit…" }
                 a.button href=(format!("/nodes/{}/network", metadata.id)) { "Network…" }
+                a.button href=(format!("/nodes/{}/hand-over", metadata.id)) { "Hand over…" }
                 @for action in Action::allowed(&status) {
                     a.button href=(format!("/nodes/{}/{}", metadata.id, action.name())) { (action.title()) "…" }
                 }
