@@ -301,7 +301,12 @@ fn may(who: &Who, what: &str, need: Option<Need>) -> Result<(), Refusal> {
             roles => format!("the role {}", roles.join(" or ")),
         }));
     }
-    if identity.project.is_some() && !matches!(need, Some(Need::One { by_project: true, .. })) {
+    let may_have_grant =
+        identity.role == crate::Role::Admin && crate::table::GRANTED.contains(&what);
+    if identity.project.is_some()
+        && !may_have_grant
+        && !matches!(need, Some(Need::One { by_project: true, .. }))
+    {
         return Err(denied("a caller who is not limited to a project".to_owned()));
     }
     Ok(())

@@ -68,6 +68,16 @@ const fn by_project(roles: &'static [Role]) -> Need {
     Need::One { roles, by_project: true }
 }
 
+/// The calls that `projects.hardware` can open to a project's admin. Their handlers check it.
+pub(crate) const GRANTED: [&str; 6] = [
+    "bessemer.v1.NodeService/CreateNode",
+    "bessemer.v1.PortService/CreatePort",
+    "bessemer.v1.PortService/UpdatePort",
+    "POST /v1/nodes",
+    "POST /v1/ports",
+    "PATCH /v1/ports/{port}",
+];
+
 /// Standard services that reveal nothing about the site.
 const PUBLIC_RPCS: [&str; 3] = [
     "grpc.health.v1.Health/Check",

@@ -1,13 +1,17 @@
 //! Ports of nodes.
 
-use bessemer_domain::model::port::{PortChange, PortSpec};
-use bessemer_domain::model::resource::Edit;
+use std::borrow::Cow;
+
+use bessemer_domain::model::port::{Port, PortChange, PortSpec};
+use bessemer_domain::model::resource::{Edit, Spec};
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, port};
+use bessemer_wire::{Failure, json, port};
 
-use crate::operations::api::Api;
+use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
+use crate::operations::page;
+use crate::operations::project::{View, is_seen};
 use crate::operations::reference::{NodeReference, new_id};
 use crate::operations::resource::{Kind, expected, find};
 
@@ -25,39 +29,66 @@ pub(crate) const PORTS: Kind<PortSpec, v1::Port> = Kind {
     message: port::to_proto,
 };
 
+/// The port as the caller sees it. `None` if it is another project's.
+fn message_for(project: Option<&str>, state: &State, port: &Port) -> Option<v1::Port> {
+    let node = state.node(port.spec.node).filter(|it| is_seen(project, it))?;
+    let mut message = port::to_proto(port);
+    if let Cow::Owned(extra) = View::new(project, state, node).extra_of(port) {
+        message.spec.get_or_insert_default().extra = Some(json::stored_to_proto(&extra));
+    }
+    Some(message)
+}
+
+fn read(project: Option<&str>, state: &State, reference: &str) -> Result<v1::Port, Failure> {
+    let message = message_for(project, state, find(state.ports(), reference)?);
+    message.ok_or_else(|| Failure::not_found(PortSpec::KIND, reference))
+}
+
 impl Api {
     pub(crate) async fn create_port(
         &self,
         requester: &Requester,
         request: v1::CreatePortRequest,
     ) -> Result<v1::Port, Failure> {
+        let project = requester.who.project();
         let (caller, request) = requester.identify("create_port", request)?;
         let id = new_id(&request.id)?.into();
         let spec = request.spec.unwrap_or_default();
         let node = if request.node.is_empty() { &spec.node_id } else { &request.node };
         let create = |state: &State| {
-            let node = node.parse::<NodeReference>()?.find(state)?.id;
+            let node = node.parse::<NodeReference>()?.find_for(project, state)?.id;
             Ok(Edit::Create { id, spec: Box::new(port::spec_from_proto(node, &spec)?) })
         };
-        PORTS.edited(self, caller, create).await
+        let port = PORTS.edit(self, caller, create).await?;
+        self.ledger.look(|state| read(project, state, &port.to_string()))
     }
 
     pub(crate) async fn get_port(
         &self,
-        _requester: &Requester,
+        requester: &Requester,
         request: v1::GetPortRequest,
     ) -> Result<v1::Port, Failure> {
-        PORTS.get(self, &request.port, request.stale_ok).await
+        let look = |state: &State| read(requester.who.project(), state, &request.port);
+        self.look(Freshness::unless_stale_ok(request.stale_ok), look).await?
     }
 
     pub(crate) async fn list_ports(
         &self,
-        _requester: &Requester,
+        requester: &Requester,
         request: v1::ListPortsRequest,
     ) -> Result<v1::ListPortsResponse, Failure> {
-        let page = (request.page_size, request.page_token.as_str());
+        let project = requester.who.project();
+        let after = page::after(&request.page_token)?.map(Into::into);
+        let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
+        let node = match request.node.as_str() {
+            "" => None,
+            reference => Some(reference.parse::<NodeReference>()?.find_for(project, &state)?.id),
+        };
+        let wanted =
+            state.ports().after(after).filter(|it| node.is_none_or(|id| it.spec.node == id));
+        let seen = wanted.filter_map(|it| Some((it.id.into(), message_for(project, &state, it)?)));
         let (ports, next_page_token, revision) =
-            PORTS.page(self, page, request.stale_ok, &request.node).await?;
+            page::fill_at(&state, &request.page_token, seen, page::size(request.page_size));
         Ok(v1::ListPortsResponse { ports, next_page_token, revision })
     }
 
@@ -66,15 +97,17 @@ impl Api {
         requester: &Requester,
         request: v1::UpdatePortRequest,
     ) -> Result<v1::Port, Failure> {
+        let project = requester.who.project();
         let (caller, request) = requester.identify("update_port", request)?;
         let changes = port::changes_from_proto(&request)?;
         let expected_version = expected(request.version);
         let update = |state: &State| {
+            read(project, state, &request.port)?;
             let port = find(state.ports(), &request.port)?.id;
             Ok((port, CommandBody::UpdatePort { port, expected_version, changes }))
         };
         let port = PORTS.put(self, caller, update).await?;
-        PORTS.committed(self, port)
+        self.ledger.look(|state| read(project, state, &port.to_string()))
     }
 
     pub(crate) async fn delete_port(

@@ -3,6 +3,7 @@
 use bessemer_domain::machine::Resources;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::resource::{Edit, Resource, Spec};
+use bessemer_domain::queries::access::check_port_change;
 use bessemer_domain::{CommandBody, State};
 use bessemer_wire::Failure;
 use prost::Message;
@@ -70,6 +71,7 @@ impl<S: Spec, M> Kind<S, M> {
                 return Ok((S::Id::from(id), None));
             }
             let (id, body) = meant(state)?;
+            check_port_change(caller.project.as_deref(), state, &body)?;
             Ok::<_, Failure>((id, Some(body).filter(|_| !is_done)))
         });
         let (id, body) = decided.await??;
