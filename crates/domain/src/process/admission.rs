@@ -5,8 +5,9 @@
 //! owners, so that a request for a thousand machines does not delay another owner's request for
 //! one. Each owner's nodes are served in arrival order. A plan that any conductor has already
 //! started does not wait again. No request is rejected. A lessee counts as its node's owner.
+//! A site can reserve deployment slots, so that no project's slow deployments hold all of them.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::model::ids::{NodeId, PlanId};
 use crate::model::node::PlanKind;
@@ -63,7 +64,10 @@ pub(crate) struct AdmissionQueue {
 #[derive(Debug)]
 struct FairQueue {
     at_once: usize,
-    holders: BTreeSet<NodeId>,
+    /// The slots that one project must leave to the others.
+    reserved: usize,
+    /// The owner of each node that holds a slot.
+    holders: BTreeMap<NodeId, String>,
     /// The waiting nodes by owner and arrival number. No inner map is empty.
     waiting: BTreeMap<String, BTreeMap<u64, NodeId>>,
     /// The owner and arrival number of each waiting node.
@@ -81,6 +85,10 @@ impl AdmissionQueue {
             cleans: FairQueue::new(at_once.cleans),
             plans: BTreeMap::new(),
         }
+    }
+
+    pub(crate) const fn reserve(&mut self, deploys: usize) {
+        self.deploys.reserved = deploys;
     }
 
     /// Updates the node's slot request; `None` withdraws it. Returns whether the node may proceed,
@@ -102,6 +110,8 @@ impl AdmissionQueue {
         let Some(request) = request else { return (true, next) };
         let Some(queue) = self.queue(request.kind) else { return (true, next) };
         let has_slot = queue.join(node, request.owner, request.is_begun);
+        // A smaller reserve frees slots that no node has released.
+        let next = next.or_else(|| queue.grant());
         self.plans.insert(node, (request.plan, request.kind));
         (has_slot, next)
     }
@@ -148,7 +158,8 @@ impl FairQueue {
     const fn new(at_once: usize) -> Self {
         Self {
             at_once,
-            holders: BTreeSet::new(),
+            reserved: 0,
+            holders: BTreeMap::new(),
             waiting: BTreeMap::new(),
             entries: BTreeMap::new(),
             arrivals: 0,
@@ -158,13 +169,16 @@ impl FairQueue {
 
     /// Returns whether the node holds a slot. Otherwise it is queued.
     fn join(&mut self, node: NodeId, owner: &str, is_begun: bool) -> bool {
-        if self.holders.contains(&node) {
+        if self.holders.contains_key(&node) {
             return true;
         }
         let waits = self.entries.get(&node).is_some_and(|(of, _)| of == owner);
-        if is_begun || (!waits && self.waiting.is_empty() && self.holders.len() < self.at_once) {
+        let is_first =
+            || self.has_slot_for(owner) && !self.owners().any(|it| self.has_slot_for(it));
+        if is_begun || (!waits && is_first()) {
             self.stop_waiting(node);
-            return self.holders.insert(node);
+            self.holders.insert(node, owner.to_owned());
+            return true;
         }
         if !waits {
             // Its owner may have changed while it waited.
@@ -178,18 +192,26 @@ impl FairQueue {
 
     /// Removes the node. Returns the node that is granted its slot, if any.
     fn leave(&mut self, node: NodeId) -> Option<NodeId> {
-        if !self.holders.remove(&node) {
-            self.stop_waiting(node);
-            return None;
-        }
-        if self.holders.len() >= self.at_once {
-            return None;
-        }
-        let owner = self.owners().next()?.clone();
+        self.holders.remove(&node);
+        self.stop_waiting(node);
+        self.grant()
+    }
+
+    /// Each project can have one slot, and the nodes without a project all of them.
+    fn has_slot_for(&self, owner: &str) -> bool {
+        let share = self.at_once.saturating_sub(self.reserved).max(1);
+        let held = || self.holders.values().filter(|it| *it == owner).count();
+        self.holders.len() < self.at_once
+            && (self.reserved == 0 || owner.is_empty() || held() < share)
+    }
+
+    /// Gives a free slot to the next node that may have it.
+    fn grant(&mut self) -> Option<NodeId> {
+        let owner = self.owners().find(|it| self.has_slot_for(it))?.clone();
         let next = *self.waiting.get(&owner)?.values().next()?;
         self.stop_waiting(next);
-        self.last_owner = owner;
-        self.holders.insert(next);
+        self.last_owner.clone_from(&owner);
+        self.holders.insert(next, owner);
         Some(next)
     }
 
@@ -229,6 +251,8 @@ impl FairQueue {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::prelude::*;
     use uuid::Uuid;
 
@@ -293,6 +317,29 @@ mod tests {
             served.push(next);
         }
         assert_eq!(served, [1, 2, 6, 3, 7, 4, 5].map(node));
+    }
+
+    #[test]
+    fn project_leaves_the_reserved_slots_to_others() {
+        let mut admission = admission(3);
+        admission.reserve(1);
+        let granted = [1, 2, 3, 4].map(|n| admission.request(node(n), Some(deploy(n, "red"))).0);
+        assert_eq!(granted, [true, true, false, false]);
+        assert_eq!(admission.request(node(5), Some(deploy(5, "blue"))), (true, None));
+        assert_eq!(admission.request(node(5), None), (true, None));
+        assert_eq!(admission.request(node(1), None), (true, Some(node(3))));
+        admission.reserve(0);
+        assert_eq!(admission.request(node(3), Some(deploy(3, "red"))), (true, Some(node(4))));
+    }
+
+    #[test]
+    fn reserve_leaves_a_project_one_slot_and_the_site_all() {
+        for (owner, expected) in [("red", [true, false]), ("", [true, true])] {
+            let mut admission = admission(2);
+            admission.reserve(5);
+            let granted = [1, 2].map(|n| admission.request(node(n), Some(deploy(n, owner))).0);
+            assert_eq!(granted, expected, "{owner}");
+        }
     }
 
     #[test]

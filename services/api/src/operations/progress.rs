@@ -1,7 +1,26 @@
 //! The progress of steps.
 
-use bessemer_domain::model::node::{PlanKind, StepStatus};
+use bessemer_domain::State;
+use bessemer_domain::model::node::{Node, PlanKind, StepStatus};
+use bessemer_domain::model::site::settings::RESERVED_SLOTS;
 use bessemer_proto::v1;
+
+/// Explains why a project's deployment may wait although the conductor has free slots.
+pub(crate) fn tell_reserve(
+    status: &mut v1::NodeStatus,
+    state: &State,
+    node: &Node,
+    kind: PlanKind,
+) {
+    let applies = status.progress.as_ref().is_some_and(|it| it.turn.is_some())
+        && [PlanKind::Deploy, PlanKind::Stage].contains(&kind)
+        && !node.spec.tenant().is_empty();
+    if let Some(wait) = status.waiting_on.as_mut().filter(|_| applies)
+        && let Some(reserved @ 1..) = state.site().setting(RESERVED_SLOTS)
+    {
+        wait.what = format!("{}, and keeps {reserved} for other projects", wait.what);
+    }
+}
 
 /// Adds the step's progress to its node's status.
 pub(crate) fn tell(
