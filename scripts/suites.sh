@@ -24,7 +24,7 @@ suite reference default programs "the reference pages are current" "scripts/gene
 suite rust-gate gate nothing "Rust tests on real clusters, and slower unit tests" "scripts/rust-tests gate"
 suite compat gate programs "data and interfaces of the releases" "scripts/python-tests tests/compat"
 suite behaviour gate programs "the examples, exit codes and deployments of the releases" tests/compat/behaviour/run
-suite ordinary gate programs "a fleet's repairs, RAID, retries and retirement, judged by the disks" "scripts/python-tests tests/ordinary -n 1"
+suite ordinary gate programs "a fleet's repairs, RAID and retirement, and a shared site's leases" "scripts/python-tests tests/ordinary -n 1"
 suite rustfmt gate nothing "formatting" "cargo fmt --all --check"
 suite lint gate nothing "ruff, mypy, shellcheck, cargo-deny and cargo-machete" scripts/lint
 # With a directory of its own, clippy does not hold the build lock of other suites.

@@ -28,7 +28,7 @@ def serve(owner: ExitStack, respond: Callable[[str, str, bytes], Response]) -> s
             if self.command != "HEAD":
                 self.wfile.write(response.body)
 
-        do_HEAD = do_POST = do_PATCH = do_DELETE = do_GET
+        do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_GET
 
         def log_message(self, *_: object) -> None:
             pass
