@@ -204,7 +204,7 @@ mod tests {
                 let mut table: Table = required.parse().unwrap();
                 insert(&mut table, row[3], converted(sample, row[4]).unwrap());
                 let error = match file {
-                    "api" if row[3] == "boot_seconds" => {
+                    "api" if matches!(row[3], "boot_seconds" | "automatic_lessee") => {
                         table.retain(|key, _| key == row[3]);
                         table.try_into::<bessemer_api::Options>().err()
                     }
