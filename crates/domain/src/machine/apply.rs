@@ -1,7 +1,7 @@
 //! Applies a command: decides it, seals its events, and adds the events that follow from them.
 
 use crate::machine::{
-    Accepted, Command, Event, Outcome, SealedEvent, State, Subject, decide, legacy,
+    Accepted, Command, CommandBody, Event, Outcome, SealedEvent, State, Subject, decide, legacy,
 };
 use crate::model::ids::{CommandId, NodeId, RestorationId, RolloutId};
 use crate::model::order::Terms;
@@ -25,7 +25,7 @@ impl State {
             Ok(events) => {
                 let misplaced = self.nodes_to_place(&events);
                 let mut sealed = Vec::new();
-                self.seal_all(&command.actor, command.id, events, &mut sealed);
+                self.seal_all(&command.actor, command.id, Some(&command.body), events, &mut sealed);
                 self.follow_rollouts(command.id, &mut sealed);
                 self.place_nodes(command, misplaced, &mut sealed);
                 (Ok(self.accepted(&sealed)), sealed)
@@ -39,17 +39,19 @@ impl State {
         (outcome, events)
     }
 
-    /// Seals the events of one decision, and those that follow from the resulting state.
+    /// Seals the events of one decision, and those that follow from the resulting state. `body` is
+    /// `None` for a decision that only follows a command.
     fn seal_all(
         &mut self,
         actor: &str,
         command: CommandId,
+        body: Option<&CommandBody>,
         events: Vec<(Subject, Event)>,
         sealed: &mut Vec<SealedEvent>,
     ) {
         let first = sealed.len();
         let earlier_users = legacy::EarlierUsers::before(self, &events);
-        let effects = decide::tenure::Effects::of(self, &events);
+        let effects = decide::tenure::Effects::of(self, body, &events);
         sealed.extend(events.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
         let cleanup = earlier_users.cleanup(self);
         sealed.extend(cleanup.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
@@ -176,7 +178,7 @@ impl State {
                         break;
                     }
                     let actor = rollout.created_by.clone();
-                    self.seal_all(&actor, command, next, events);
+                    self.seal_all(&actor, command, None, next, events);
                 }
             }
         }

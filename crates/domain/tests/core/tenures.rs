@@ -258,3 +258,16 @@ fn automatic_lease_outlasts_a_failed_adoption_and_a_corrected_lessee() {
     run(&mut world, ProvisionVerb::Undeploy);
     assert_eq!(world.node().spec.lessee, "");
 }
+
+#[test]
+fn leftover_project_gets_no_lease_of_an_unrelated_deployment() {
+    let mut world = World::available().upgraded();
+    enable_automatic_lessee(&mut world);
+    world.update(info("project_id", "red")).unwrap();
+    let verb = ProvisionVerb::Deploy(Box::new(deployment()));
+    let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
+    send_with(&mut world, body, |it| it.automatic_lessee = Some(false)).unwrap();
+    world.settle();
+    assert!(world.node().deployment.is_some());
+    assert_eq!(world.node().spec.lessee, "");
+}

@@ -141,6 +141,15 @@ def failed_instance_leaves_no_lessee(s: Scene) -> None:
     s.blue.reads_nothing_of(node, s.red)
 
 
+@source.job("a spawn that ends before its deployment", automatic_lessee=True)
+def abandoned_instance_gets_no_lease_of_the_next_system(s: Scene) -> None:
+    node = s.node()
+    s.staff.set_instance_info(node, instance_info(s.red))
+    s.staff.deploy(node)
+    node.runs(s.staff.system)
+    s.red.has_no_access(node)
+
+
 @source.job("spawn and destroy on a leased node", automatic_lessee=True)
 def permanent_lessee_outlasts_instance(s: Scene) -> None:
     node = s.node(lessee=s.red, neutron=True)

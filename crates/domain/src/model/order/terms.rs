@@ -57,6 +57,7 @@ pub struct Terms {
     #[cfg_attr(test, schemars(skip))]
     pub keeps_labels: bool,
     /// From feature level 8, whether the lease of a new or updated node ends with its deployment.
+    /// False in an order to deploy that is not made from `instance_info`, and so starts no lease.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]
     pub automatic_lessee: Option<bool>,

@@ -4,6 +4,7 @@ use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::tenancy::Derivation;
 use bessemer_domain::model::node::{DeploymentSpec, Node, ProvisionState};
 use bessemer_domain::model::order::{Content, Part, Terms};
+use bessemer_domain::model::site::settings::AUTOMATIC_LESSEE;
 use bessemer_domain::queries::disks::Destination;
 use bessemer_domain::queries::preview::preview;
 use bessemer_domain::{CommandBody, Invalid, Rejection, State};
@@ -120,6 +121,12 @@ impl Api {
             // It replaces a system, but reads the image's source again as any deployment does.
             intent = Intent::Rebuild;
             terms.reset.insert(Part::Content);
+        }
+        if intent == Intent::Deploy
+            && !is_rest
+            && state.site().setting(AUTOMATIC_LESSEE) == Some(true)
+        {
+            terms.automatic_lessee = state.labels_writes().then_some(false);
         }
         if intent == Intent::Rebuild {
             warnings.extend(reset_hidden_parts(project, state, node, given.as_ref(), terms)?);

@@ -2,7 +2,7 @@
 
 use super::hand_over::{event, transfers};
 use super::{Effects, Events, of_node};
-use crate::machine::{CommandBody, Event, State, Subject};
+use crate::machine::{CommandBody, Event, ProvisionVerb, State, Subject};
 use crate::model::Invalid;
 use crate::model::node::{Node, NodeSpec, Verb};
 use crate::model::order::Terms;
@@ -17,9 +17,20 @@ pub(super) fn project_of(spec: &NodeSpec) -> Option<&str> {
     spec.instance_info.get("project_id")?.as_str()
 }
 
+fn is_deploy(body: &CommandBody) -> bool {
+    matches!(body.order(), CommandBody::Provision { verb: ProvisionVerb::Deploy(_), .. })
+}
+
+/// A `project_id` may be left over, so it says nothing about any other order.
+pub(super) fn deploys_instance(body: &CommandBody) -> bool {
+    is_deploy(body) && body.terms().is_none_or(|it| it.automatic_lessee != Some(false))
+}
+
 /// Records the caller's statement about the lessee of a new or updated node.
 pub(super) fn mark(state: &State, body: &CommandBody, terms: &Terms) -> Result<Events, Invalid> {
-    let Some(is_automatic) = terms.automatic_lessee else { return Ok(Vec::new()) };
+    let Some(is_automatic) = terms.automatic_lessee.filter(|_| !is_deploy(body)) else {
+        return Ok(Vec::new());
+    };
     let (id, lessee) = if let CommandBody::CreateNode { node, spec, .. } = body {
         (*node, spec.lessee.clone())
     } else if let CommandBody::UpdateNode { node, changes, .. } = body
@@ -44,7 +55,7 @@ pub(super) fn mark(state: &State, body: &CommandBody, terms: &Terms) -> Result<E
 /// Leases the node to the project for which it has just been given a deployment.
 pub(super) fn start_lease(state: &State, node: &Node, effects: &Effects) -> Events {
     let applies = effects.starts_deployment
-        && !effects.has(Verb::Adopt)
+        && effects.deploys_instance
         && node.spec.lessee.is_empty()
         && state.site().setting(AUTOMATIC_LESSEE) == Some(true);
     let project = project_of(&node.spec);

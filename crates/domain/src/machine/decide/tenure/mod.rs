@@ -27,6 +27,8 @@ pub(crate) struct Effects {
     /// The transitions that the node has made.
     transitions: Vec<(Trigger, ProvisionState)>,
     starts_deployment: bool,
+    /// Whether the order deploys the instance that `instance_info` describes.
+    deploys_instance: bool,
     ends_deployment: bool,
 }
 
@@ -36,7 +38,11 @@ pub(crate) const FOLLOWERS: [fn(&State, &Node, &Effects) -> Events; 4] =
 
 impl Effects {
     /// Reads the events of a decision, which are not folded into `state` yet.
-    pub(crate) fn of(state: &State, events: &Events) -> BTreeMap<NodeId, Self> {
+    pub(crate) fn of(
+        state: &State,
+        body: Option<&CommandBody>,
+        events: &Events,
+    ) -> BTreeMap<NodeId, Self> {
         let mut all = BTreeMap::<_, Self>::new();
         for (subject, event) in events.iter().filter(|_| state.labels_writes()) {
             let Subject::Node(id) = subject else { continue };
@@ -52,6 +58,7 @@ impl Effects {
             }
             effects.starts_deployment |=
                 matches!(event, Event::DeploymentRequested { .. }) && node.deployment.is_none();
+            effects.deploys_instance = body.is_some_and(automatic::deploys_instance);
             effects.ends_deployment |= matches!(event, Event::DeploymentCleared {});
         }
         all
