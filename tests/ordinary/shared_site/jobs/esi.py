@@ -67,6 +67,16 @@ def lease_expires_before_deployment(s: Scene) -> None:
 
 
 @source.job("esi-leap: the end of a lease")
+def rebuild_on_the_last_lessees_network_is_refused_at_once(s: Scene) -> None:
+    node = s.node(lessee=s.red, neutron=True)
+    deploy_on_own_network(node, s.red)
+    s.staff.lease(node, None)
+    with refused("earlier tenant"):
+        s.staff.cli("node rebuild", node, "--reset=config-drive", *s.staff.system.options)
+    node.runs(s.red.system, s.red.network)
+
+
+@source.job("esi-leap: the end of a lease")
 def lease_expires_during_rescue(s: Scene) -> None:
     node = s.node(owner=s.lab, neutron=True)
     start_lease(s, node, s.red)

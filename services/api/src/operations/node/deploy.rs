@@ -1,6 +1,7 @@
 //! The operations that give a node a deployment.
 
 use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::machine::rules::network;
 use bessemer_domain::machine::rules::tenancy::Derivation;
 use bessemer_domain::model::node::{DeploymentSpec, Node, ProvisionState};
 use bessemer_domain::model::order::{Content, Part, Terms};
@@ -204,14 +205,22 @@ impl Api {
         spec: &DeploymentSpec,
         image: Option<&v1::Image>,
     ) -> Result<(), Invalid> {
-        // The ledger's own rejection, such as for a wrong state, comes first.
-        let is_accepted = || {
-            let trial = self.with_terms(state, body.clone(), terms.clone());
-            trial.is_ok_and(|it| state.check(&Caller::once(String::new()).command(it)).is_ok())
+        let accepted = || {
+            let trial = self.with_terms(state, body.clone(), terms.clone()).ok()?;
+            let mut after = state.clone();
+            after.apply(&Caller::once(String::new()).command(trial)).0.ok().map(|_| after)
+        };
+        // The new system may be another tenant's than the old one, and so have other networks.
+        let check_networks = |()| {
+            let after = state.has_changed_hands(node).then(accepted).flatten();
+            let ordered = after.as_ref().and_then(|it| Some((it, it.node(node.id)?)));
+            ordered.map_or(Ok(()), |(after, node)| network::check_deployment(after, node, spec))
         };
         let destination = image.map(|_| destination(state, body, terms));
-        match self.preflight_for(state, node, spec, image.zip(destination.as_ref())) {
-            Err(problem) if is_accepted() => Err(refusal(node, &problem)),
+        let checked = self.preflight_for(state, node, spec, image.zip(destination.as_ref()));
+        match checked.and_then(check_networks) {
+            // The ledger's own rejection, such as for a wrong state, comes first.
+            Err(problem) if accepted().is_some() => Err(refusal(node, &problem)),
             _ => Ok(()),
         }
     }
