@@ -65,7 +65,7 @@ pub(super) fn pass_on(state: &State, node: &Node, effects: &Effects) -> Events {
         // The site may use any tenant's VLAN, which stays that tenant's.
         if item.is_network() {
             let user = tenure_of(Item::System).filter(|it| it.tenant != Party::Site);
-            return user.filter(|it| is_placed || (is_connected && it.tenant != from.tenant));
+            return user.filter(|_| is_placed || is_connected);
         }
         let Item::InstanceInfo(key) = item else { return None };
         // An owner may have chosen a new image for a lessee that returns.
