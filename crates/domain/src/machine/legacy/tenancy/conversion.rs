@@ -25,13 +25,8 @@ pub(crate) fn convert_tenancy(state: &State, node: &Node) -> (Tenures, Attachmen
     let conversion = Conversion { state, node, old, current: Tenure::of(&node.spec) };
     let mut new = Tenures::default();
     for item in state.items(node) {
-        // These were set for some later tenant, and were hidden from all.
-        let is_later = match &item {
-            Item::InstanceInfo(key) => old.handover_keys.contains(key),
-            other => *other == Item::InstanceName && old.has_handover_name,
-        };
-        let tenure = conversion.tenure_of(&item);
-        new.set(item, tenure.iter().chain(is_later.then_some(&conversion.current)).collect());
+        let tenures = [conversion.tenure_of(&item), conversion.restriction_of(&item)];
+        new.set(item, tenures.iter().flatten().collect());
     }
     new.is_cleaning_due = old.has_unfinished_cleaning;
     if let Some(until) = old.owner_changed_at {
@@ -62,7 +57,10 @@ impl Conversion<'_> {
             Item::Deployment(id) => self.of_request(self.user_of(*id)),
             Item::System(id) => self.of_system(self.user_of(*id)),
             Item::Switchport(port) if self.user_of_port(*port).is_some() => {
-                self.of_system(self.user_of_port(*port))
+                let tenure = self.of_system(self.user_of_port(*port));
+                let owner = &node.spec.owner;
+                let is_hidden = !owner.is_empty() && !old.admits(state, node, owner, item);
+                if is_hidden { Tenure { owner: Party::Unknown, ..tenure } } else { tenure }
             }
             _ if is_free && item.can_be_prepared() => current.prepared(),
             Item::InstanceInfo(_) | Item::InstanceName => self.of_request(user),
@@ -94,6 +92,20 @@ impl Conversion<'_> {
                 self.of_viewers(|it| it.management.failure == node.management.failure)
             }
         })
+    }
+
+    /// A second label, for an item that was hidden from a party of the first.
+    fn restriction_of(&self, item: &Item) -> Option<Tenure> {
+        let Self { node, old, current, .. } = self;
+        match item {
+            // These were set for some later tenant, and were hidden from all.
+            Item::InstanceInfo(key) if old.handover_keys.contains(key) => Some(current.clone()),
+            Item::InstanceName if old.has_handover_name => Some(current.clone()),
+            Item::Plan if node.plan.as_ref()?.error().is_some() => {
+                Some(self.of_viewers(|it| it.plan == node.plan))
+            }
+            _ => None,
+        }
     }
 
     fn user_of(&self, deployment: CommandId) -> Option<&str> {
