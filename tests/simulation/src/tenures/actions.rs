@@ -165,11 +165,14 @@ impl Situation {
         }
         if next.cluster.node().deployment.is_none() {
             next.oracle.undeployed();
+        } else {
+            next.oracle.deployed();
         }
         let stored = next.stored();
         let broken = laws::of_step(self, action, &next, &stored);
         let oracle = &mut next.oracle;
         oracle.values.retain(|mark, _| stored.contains(mark) || oracle.disks.contains(mark));
+        oracle.withheld.retain(|mark| stored.contains(mark));
         next.cluster.events = Vec::new();
         Some((next, broken))
     }
@@ -178,6 +181,9 @@ impl Situation {
         match action {
             Action::Set(to) => {
                 self.count_change();
+                if !self.cluster.state.labels_writes() {
+                    self.oracle.change_at_level_7(to, &self.running());
+                }
                 self.oracle.change(to, &self.running(), self.cluster.node().deployment.is_none());
                 let owner = FieldChange::Owner(to.owner.to_owned());
                 self.cluster
@@ -228,6 +234,12 @@ impl Situation {
         let can_be_prepared = [Kind::Request, Kind::Volume, Kind::Vlan].contains(&kind);
         let prepares = kind == Kind::Medium || (caller == SITE && can_be_prepared);
         let mark = self.oracle.write(kind, is_free && prepares);
+        let failed = self.requested().pop_first().filter(|_| kind == Kind::Vlan);
+        if [Kind::Vlan, Kind::Vif].contains(&kind)
+            && let Some(system) = self.intact().pop_first().or(failed)
+        {
+            self.oracle.connect(mark, system);
+        }
         let value = text(mark);
         let id = Uuid::from_u128(3);
         let body = match kind {

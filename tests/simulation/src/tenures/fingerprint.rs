@@ -56,7 +56,7 @@ pub(super) fn fingerprint(situation: &Situation) -> u64 {
         (
             value.kind,
             places.each_ref().map(|it| it.contains(mark)),
-            oracle.disks.contains(mark),
+            [&oracle.disks, &oracle.withheld].map(|it| it.contains(mark)),
             mark,
         )
     });

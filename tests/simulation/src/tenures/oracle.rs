@@ -65,6 +65,8 @@ pub(super) struct Oracle {
     pub(super) projects: Projects,
     pub(super) values: BTreeMap<Mark, Value>,
     pub(super) disks: Marks,
+    /// The systems that no lease hands over; see [`Self::change_at_level_7`].
+    pub(super) withheld: Marks,
 }
 
 pub(super) fn text(mark: Mark) -> String {
@@ -145,6 +147,19 @@ impl Oracle {
         }
     }
 
+    /// Follows each action that leaves the node with a deployment, which has all of the site's.
+    pub(super) fn deployed(&mut self) {
+        for value in self.values.values_mut().filter(|it| it.kind != Kind::Medium) {
+            value.is_for_next &= value.readers != OF_SITE;
+        }
+    }
+
+    /// A network that is set for a running system, or a VLAN for a failed one, is that system's.
+    pub(super) fn connect(&mut self, network: Mark, system: Mark) {
+        let users = self.values[&system].users;
+        self.values.entry(network).and_modify(|it| *it = Value { readers: users, users, ..*it });
+    }
+
     /// The networks that a tenant's new system runs on are those of the present tenure.
     pub(super) fn placed(&mut self) {
         let now = self.projects.holders();
@@ -161,9 +176,21 @@ impl Oracle {
     pub(super) fn follow_system(&mut self, system: Mark) {
         let users = self.values[&system].users;
         for value in self.values.values_mut().filter(|it| it.kind == Kind::Vlan) {
-            if ![SITE, value.users.tenant].contains(&users.tenant) {
+            if users.tenant != SITE {
                 *value = Value { readers: users, users, is_for_next: false, ..*value };
             }
+        }
+    }
+
+    /// Precedes [`Self::change`]. At this level, a system that an owner ran as its own lessee is an
+    /// earlier lessee's, and so is the medium of an earlier owner.
+    pub(super) fn change_at_level_7(&mut self, to: Projects, running: &Marks) {
+        let Projects { owner, lessee } = self.projects;
+        if lessee != SITE && lessee == owner && to.lessee == SITE {
+            self.withheld.extend(running);
+        }
+        for value in self.values.values_mut().filter(|it| it.kind == Kind::Medium) {
+            value.is_for_next &= [SITE, to.owner].contains(&owner);
         }
     }
 
@@ -172,19 +199,26 @@ impl Oracle {
         let from = std::mem::replace(&mut self.projects, to);
         let old = from.holders();
         let new = to.holders();
-        let is_leased_out =
-            from.lessee == SITE && to.lessee != SITE && [SITE, to.owner].contains(&from.owner);
-        let gives_system =
-            is_leased_out && running.iter().any(|it| self.values[it].users.have_tenant_of(old));
+        let is_leased_out = old != new
+            && from.lessee == SITE
+            && to.lessee != SITE
+            && [SITE, to.owner].contains(&from.owner);
+        let gives_system = is_leased_out
+            && running
+                .difference(&self.withheld)
+                .any(|it| self.values[it].users.have_tenant_of(old));
         for value in self.values.values_mut() {
             let is_attached = [Kind::Vlan, Kind::Vif, Kind::Volume].contains(&value.kind);
             let is_left =
                 is_free && [Kind::System, Kind::Vif, Kind::Allocation].contains(&value.kind);
             let is_owners_medium = value.kind == Kind::Medium && value.is_for_next;
             let goes_with_system = [is_attached, !is_owners_medium];
+            let users = value.users;
             for (it, goes) in
                 [&mut value.readers, &mut value.users].into_iter().zip(goes_with_system)
             {
+                // A lessee's medium has left data on the disks, as a system has.
+                let is_left = is_left || (value.kind == Kind::Medium && goes);
                 let stays = old != new && old.tenant == new.tenant;
                 if it.have_tenant_of(old) && (stays || (gives_system && goes)) {
                     *it = new;
@@ -194,8 +228,12 @@ impl Oracle {
                         if value.is_for_next && !is_owners_medium { SITE } else { new.owner };
                 }
             }
-            if is_owners_medium && old.tenant == new.tenant && value.users.owner == old.owner {
-                value.users.owner = new.owner;
+            // The data that an owner's medium has left belongs to no lessee.
+            if is_owners_medium {
+                let keeps_use = old.tenant == new.tenant || old.owner == SITE;
+                let goes = keeps_use && users.owner == old.owner;
+                let owner = if goes { new.owner } else { users.owner };
+                value.users = Holders { tenant: owner, owner };
             }
         }
     }
@@ -208,11 +246,12 @@ impl Oracle {
         let named: Vec<_> = systems.flat_map(|it| [it.readers, it.users]).collect();
         for value in self.values.values_mut() {
             let is_prepared = value.is_for_next && value.kind != Kind::Medium;
-            for it in [&mut value.readers, &mut value.users] {
+            // The data that an owner's medium has left goes only to that owner's successor.
+            for (it, goes) in [(&mut value.readers, true), (&mut value.users, !value.is_for_next)] {
                 if is_prepared {
                     it.owner = if it.owner == old.owner { new.owner } else { it.owner };
                 } else if named.iter().any(|other| it.have_tenant_of(*other))
-                    || (old != new && it.have_tenant_of(old))
+                    || (goes && old != new && it.have_tenant_of(old))
                 {
                     *it = new;
                 } else if it.owner == old.owner && (old.owner != SITE || it.tenant == SITE) {
