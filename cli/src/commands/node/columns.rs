@@ -171,7 +171,7 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("Resource class", spec.resource_class.clone()),
         ("Conductor group", spec.conductor_group.clone()),
         ("Owner", spec.owner.clone()),
-        ("Lessee", lessee(&spec)),
+        ("Lessee", lessee(spec)),
         ("Shard", spec.shard.clone()),
         ("Parent node", spec.parent_node.clone()),
         ("Chassis", spec.chassis_id.clone()),

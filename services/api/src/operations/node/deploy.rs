@@ -123,10 +123,8 @@ impl Api {
             intent = Intent::Rebuild;
             terms.reset.insert(Part::Content);
         }
-        if intent == Intent::Deploy
-            && !is_rest
-            && state.site().setting(AUTOMATIC_LESSEE) == Some(true)
-        {
+        let leases_instances = state.site().setting(AUTOMATIC_LESSEE) == Some(true);
+        if leases_instances && intent == Intent::Deploy && !is_rest {
             terms.automatic_lessee = state.labels_writes().then_some(false);
         }
         if intent == Intent::Rebuild {
