@@ -47,7 +47,7 @@ suite simulation full-3 nothing "1,000 seeds of the simulation" scripts/simulate
 suite search full-3 nothing "1,000 random command sequences against a model of the machines" "scripts/simulate search"
 suite search-tenants full-3 nothing "1,000 such sequences among several projects" "scripts/simulate search --tenants"
 suite search-disks full-3 nothing "every state of small machines, with the rules for disks" "scripts/simulate disks"
-suite search-tenures full-3 nothing "every state of one node among three projects, with the rules for tenures" scripts/search-tenures
+suite search-tenures full-3 nothing "a bounded search of the rules for tenures: one node, three projects" scripts/search-tenures
 suite same-core full-3 nothing "the core against that of the last release, byte for byte" scripts/compare-core
 
 # Orders, clients and access.
