@@ -8,6 +8,7 @@ mod files;
 mod host;
 mod output;
 mod progress;
+mod remedies;
 mod session;
 
 use std::ffi::OsStr;

@@ -5,14 +5,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bessemer_client::{Client, Error, InvalidEndpoint, Refusal};
+use bessemer_domain::Remedy;
 use bessemer_domain::model::site::Host;
 use bessemer_runtime::tls::{self, Transport};
+use bessemer_wire::ErrorCode;
 use clap::Args;
 use tonic::Code;
 
 use crate::failure::{Exit, Failure};
 use crate::files::context::Context;
 use crate::output::{Format, print, quantity};
+use crate::remedies::as_command;
 
 /// Retry deadline for an unresponsive cluster: several elections long, but short enough for
 /// interactive use.
@@ -205,6 +208,12 @@ impl From<Error> for Failure {
 
 /// A suggested fix that the server's message lacks, chosen by the reason code.
 fn hint(refusal: &Refusal) -> Option<&'static str> {
+    let named = refusal.metadata.get("remedy").and_then(|it| Remedy::named(it));
+    // An older member names no remedy.
+    let of_reason = || ErrorCode::ALL.iter().find(|it| it.reason() == refusal.reason)?.remedy();
+    if let Some(remedy) = named.or_else(|| of_reason().filter(|_| refusal.cause().is_none())) {
+        return as_command(remedy);
+    }
     let is_of = |kind: &str| refusal.metadata.get("kind").is_some_and(|of| of == kind);
     Some(match refusal.reason.as_str() {
         _ if refusal.code == Code::Unimplemented => "the member is older than this CLI; upgrade it",
@@ -223,13 +232,9 @@ fn hint(refusal: &Refusal) -> Option<&'static str> {
         "RESOURCE_NOT_FOUND" if is_of("token") => "`bessemer token list` shows the tokens",
         "IMAGE_PINNED" => "`bessemer image unpin` allows it to be evicted",
         "IMAGE_IN_USE" => "--force evicts it anyway; the next request prepares it again",
-        "VERSION_CONFLICT" => "`bessemer node show` shows its current version",
         "NO_SUCCESSOR" => {
             "`bessemer conductor list` shows the conductors; --force drains it anyway"
         }
-        "NODE_PROTECTED" => "`bessemer node set --protected false` removes the protection",
-        "NODE_RETIRED" => "`bessemer node set --retired false` returns the node to service",
-        "IN_MAINTENANCE" => "`bessemer node maintenance off` ends it",
         "CONSOLE_IN_USE" => "--take-over disconnects the current user",
         "MEMBER_NOT_FOUND" | "MEMBER_TAKEN" => "`bessemer cluster status` shows the members",
         "MEMBER_NOT_READY" => {

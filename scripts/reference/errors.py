@@ -8,11 +8,20 @@ from .source import doc, read
 INTRODUCTION = """\
 A failed gRPC call carries one of these reasons in `google.rpc.ErrorInfo`. Reasons are stable; messages are not. The
 [API guide](../guides/api-guide.md#errors) explains metadata and retries."""
+OF_CAUSES = """\
+One reason can have several causes: `INVALID_FIELD` covers both a malformed request and a lost race. The metadata key
+`cause` tells them apart, and is as stable as the reason. A malformed request has none, nor has a reason that says all, such
+as `VERSION_CONFLICT`, `NODE_BUSY` or `IN_MAINTENANCE`. Treat an unknown cause as none."""
+OF_REMEDIES = """\
+If one request leads out of a refusal, the metadata key `remedy` names it. The command line words it as a command, the REST
+API as a request, and the dashboard as a page or a field."""
 STEPS = """\
 A failed step has one of these reasons, in its event and in the node's `failure_reason`. Requests for images fail with
 those of the image cache, too."""
 REASONS = "crates/domain/src/model/reason.rs"
-SHORTAGE = "crates/wire/src/failure/shortage.rs"
+SHORTAGE = "crates/wire/src/failure/api_error.rs"
+CAUSES = "crates/domain/src/model/cause.rs"
+REMEDIES = "crates/domain/src/model/remedy.rs"
 CODES = "crates/wire/src/failure/code.rs"
 IMAGE_SOURCES = (
     "crates/image/src/disk/error.rs",
@@ -37,10 +46,29 @@ def page() -> list[str]:
         INTRODUCTION,
         "## API",
         table(["reason", "gRPC code", "meaning", "remedy"], sorted(rows)),
+        "## Causes",
+        OF_CAUSES,
+        table(["cause", "meaning", "remedy"], cause_rows()),
+        "## Remedies",
+        OF_REMEDIES,
+        table(["remedy", "with gRPC"], sorted([f"`{name}`", text] for name, text in documented(REMEDIES))),
         "## Steps and images",
         STEPS,
         table(["reason", "meaning", "remedy"], step_rows()),
     ]
+
+
+def documented(file: str) -> list[tuple[str, str]]:
+    """Returns each name of a table in the code, with its doc comment."""
+    return [(name, doc(above)) for above, name in re.findall(r'((?: +///.*\n)+) +\w+ = "(\w+)"', read(file))]
+
+
+def cause_rows() -> list[list[str]]:
+    rows = []
+    for name, text in sorted(documented(CAUSES)):
+        meaning, remedy = text.split(" Remedy: ")
+        rows.append([f"`{name}`", meaning, remedy[0].upper() + remedy[1:]])
+    return rows
 
 
 def step_rows() -> list[list[str]]:

@@ -40,7 +40,25 @@ pub struct Refusal {
     pub metadata: BTreeMap<String, String>,
 }
 
+impl Refusal {
+    /// The stable cause, such as `NODE_ALLOCATED`, where one reason has several. The error
+    /// reference lists them. A malformed request has none.
+    #[must_use]
+    pub fn cause(&self) -> Option<&str> {
+        self.metadata.get("cause").map(String::as_str)
+    }
+}
+
 impl Error {
+    /// The [stable cause](Refusal::cause), if a member gave one.
+    #[must_use]
+    pub fn cause(&self) -> Option<&str> {
+        match self {
+            Self::Refused(refusal) => Refusal::cause(refusal),
+            Self::Unreachable { .. } => None,
+        }
+    }
+
     /// The stable reason, if a member gave one.
     #[must_use]
     pub fn reason(&self) -> Option<&str> {

@@ -26,6 +26,9 @@ pub use self::machine::{
     Accepted, BrokenChain, ChainVerifier, Command, CommandBody, Event, EventRecord, Outcome,
     Restored, SealedEvent, State, Subject, Tip,
 };
-pub use self::model::{EventHash, FeatureLevel, Invalid, Reason, Rejection, Revision, Timestamp};
+pub use self::model::{
+    Cause, Details, EventHash, FeatureLevel, Invalid, Reason, Refused, Rejection, Remedy, Revision,
+    Timestamp,
+};
 #[cfg(not(test))]
 pub use self::released::*;

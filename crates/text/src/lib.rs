@@ -6,6 +6,7 @@
 
 #[cfg(feature = "yaml")]
 pub mod first_boot;
+pub mod legacy;
 mod message;
 mod parse_error;
 pub mod redact;

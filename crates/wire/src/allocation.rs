@@ -1,13 +1,14 @@
 //! Allocations.
 
 use bessemer_domain::model::allocation::{
-    Allocation, AllocationOutcome, AllocationSpec, GroupRequest, Shortage,
+    Allocation, AllocationOutcome, AllocationSpec, GroupRequest,
 };
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::model::selector::NodeKey;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
+use bessemer_text::legacy;
 
 use crate::text::{SHORT_CHARACTERS_MAX, bounded};
 use crate::{filter, json, spec, time};
@@ -37,10 +38,8 @@ pub fn to_proto(allocation: &Allocation) -> v1::Allocation {
         status: Some(v1::AllocationStatus {
             state: allocation.outcome.as_str().to_owned(),
             node_id: allocation.outcome.node().map(|node| node.to_string()).unwrap_or_default(),
+            failed_condition: legacy::failed_condition(&last_error).unwrap_or_default().to_owned(),
             last_error,
-            failed_condition: Shortage::of_outcome(&allocation.outcome)
-                .map(|it| it.condition)
-                .unwrap_or_default(),
             ..v1::AllocationStatus::default()
         }),
         version: allocation.version,

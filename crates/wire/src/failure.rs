@@ -1,17 +1,17 @@
 //! Maps service errors to gRPC statuses.
 
+mod api_error;
 mod code;
-mod shortage;
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use bessemer_domain::{Invalid, Rejection};
 use tonic::{Code, Status};
-use tonic_types::{ErrorDetails, StatusExt};
+use tonic_types::StatusExt;
 
 use crate::quantity;
-use bessemer_domain::queries::access;
+pub use api_error::ApiError;
+use bessemer_text::legacy;
 pub use code::ErrorCode;
 
 /// The `domain` of every `google.rpc.ErrorInfo` of ours.
@@ -238,7 +238,7 @@ impl Failure {
             }
             Self::Unauthenticated { what, .. } => vec![("call", what.clone())],
             Self::PermissionDenied { who, what, .. } => {
-                let project = who.strip_prefix(PROJECT_CALLER).map(|it| ("project", it.to_owned()));
+                let project = legacy::project_of_caller(who).map(|it| ("project", it.to_owned()));
                 [("caller", who.clone()), ("call", what.clone())]
                     .into_iter()
                     .chain(project)
@@ -259,37 +259,7 @@ impl Failure {
 
 impl From<Failure> for Status {
     fn from(failure: Failure) -> Self {
-        if let Failure::Rejected(Rejection::Invalid(invalid)) = &failure
-            && let Some(status) = shortage::status(invalid)
-        {
-            return status;
-        }
-        let code = failure.code();
-        let metadata: HashMap<String, String> =
-            failure.metadata().into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
-        let mut details = ErrorDetails::with_error_info(code.reason(), ERROR_DOMAIN, metadata);
-        if let Failure::RateLimited { retry_after, .. } = &failure {
-            details.set_retry_info(Some(*retry_after));
-        }
-        Self::with_error_details(
-            code.grpc(),
-            bessemer_text::mark_empty(&failure.to_string()),
-            details,
-        )
-    }
-}
-
-impl From<access::Refusal> for Failure {
-    fn from(refusal: access::Refusal) -> Self {
-        let message = refusal.to_string();
-        match refusal {
-            access::Refusal::Denied { project, action: what, .. } => {
-                Self::PermissionDenied { who: format!("{PROJECT_CALLER}{project}"), what, message }
-            }
-            access::Refusal::Rejected(Rejection::Invalid(invalid)) => invalid.into(),
-            access::Refusal::Rejected(rejection) => rejection.into(),
-            _ => Invalid::new("node", "", message).into(),
-        }
+        ApiError::from(failure).into()
     }
 }
 

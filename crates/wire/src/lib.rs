@@ -52,5 +52,5 @@ pub mod volume;
 pub mod words;
 
 pub use failure::{
-    ERROR_DOMAIN, ErrorCode, Failure, http_status, invalid_field, retry_after_seconds,
+    ApiError, ERROR_DOMAIN, ErrorCode, Failure, http_status, invalid_field, retry_after_seconds,
 };

@@ -17,6 +17,11 @@ class Refused(Exception):
         self.reason = reason
         self.metadata = metadata
 
+    @property
+    def cause(self) -> str:
+        """The stable cause where one reason has several, such as `NODE_ALLOCATED`. May be empty."""
+        return self.metadata.get("cause", "")
+
     def __reduce__(self) -> tuple[object, ...]:
         return type(self), (self.code, str(self), self.reason, self.metadata), vars(self)
 

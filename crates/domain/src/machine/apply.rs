@@ -6,7 +6,7 @@ use crate::machine::{
 use crate::model::ids::{CommandId, NodeId, RestorationId, RolloutId};
 use crate::model::order::Terms;
 use crate::model::rollout::{RolloutPlan, RolloutSpec};
-use crate::model::{FeatureLevel, Rejection, Timestamp};
+use crate::model::{FeatureLevel, Refused, Rejection, Timestamp};
 
 impl State {
     /// Decides a command and folds its events. Idempotent: a retry returns the first outcome and no
@@ -30,13 +30,16 @@ impl State {
                 self.place_nodes(command, misplaced, &mut sealed);
                 (Ok(self.accepted(&sealed)), sealed)
             }
-            Err(rejection) => (Err(rejection), Vec::new()),
+            Err(refused) if self.feature_level < FeatureLevel::RECORDS_CAUSES => {
+                (Err(refused.rejection.into()), Vec::new())
+            }
+            Err(refused) => (Err(refused), Vec::new()),
         };
         let forgotten_upto = self.outcomes.remember(command, self.now, &outcome);
         if self.feature_level >= FeatureLevel::REFUSES_LATE_REPEATS {
             self.outcomes_forgotten_upto = self.outcomes_forgotten_upto.max(forgotten_upto);
         }
-        (outcome, events)
+        (outcome.map_err(|it| it.rejection), events)
     }
 
     /// Seals the events of one decision, and those that follow from the resulting state. `body` is
@@ -71,10 +74,10 @@ impl State {
 
     /// A missing outcome proves that a command was never applied only if no outcome recorded since
     /// its first send has been evicted.
-    fn refuse_late_repeat(&self, command: &Command) -> Result<(), Rejection> {
+    fn refuse_late_repeat(&self, command: &Command) -> Result<(), Refused> {
         match command.first_sent_at.zip(self.outcomes_forgotten_upto) {
             Some((sent, forgotten)) if sent <= forgotten => {
-                Err(Rejection::OutcomeForgotten { command_id: command.id })
+                Err(Rejection::OutcomeForgotten { command_id: command.id }.into())
             }
             Some(_) | None => Ok(()),
         }
@@ -85,6 +88,14 @@ impl State {
     /// # Errors
     /// The rejection that the command would get now.
     pub fn check(&self, command: &Command) -> Result<(), Rejection> {
+        self.try_command(command).map_err(|it| it.rejection)
+    }
+
+    /// [`Self::check`], with the cause of a refusal.
+    ///
+    /// # Errors
+    /// The refusal that the command would get now.
+    pub fn try_command(&self, command: &Command) -> Result<(), Refused> {
         decide::decide(self, command).map(drop)
     }
 

@@ -121,6 +121,8 @@ impl CommandBody {
                     || terms.automatic_lessee.is_some();
                 let own = if is_of_tenures {
                     FeatureLevel::LABELS_WRITES
+                } else if terms.preview_details.is_some() {
+                    FeatureLevel::RECORDS_CAUSES
                 } else if terms.expectation.is_some() || terms.preview_refusal.is_some() {
                     FeatureLevel::COMPARES_VALUES
                 } else if terms.project.is_some() {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::machine::{Command, Subject};
 use crate::model::ids::CommandId;
-use crate::model::{Rejection, Revision, Timestamp};
+use crate::model::{Details, Refused, Rejection, Revision, Timestamp};
 
 /// The first, and only, outcome of a command.
 pub type Outcome = Result<Accepted, Rejection>;
@@ -41,6 +41,8 @@ struct Remembered {
     at: Timestamp,
     /// Rejections are rare, and several times as large.
     outcome: Result<Accepted, Arc<Rejection>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    details: Option<Box<Details>>,
 }
 
 /// Outcomes by command id. The oldest is evicted first.
@@ -117,14 +119,20 @@ impl Clone for Outcomes {
 impl Outcomes {
     /// The command's first outcome, if it was already applied, or a rejection if a different
     /// command used its id.
-    pub(crate) fn first(&self, command_id: CommandId, fingerprint: u64) -> Option<Outcome> {
+    pub(crate) fn first(
+        &self,
+        command_id: CommandId,
+        fingerprint: u64,
+    ) -> Option<Result<Accepted, Refused>> {
         let places = self.places.get_or_init(|| OutcomeIndex::of(&self.oldest_first));
         let mut candidates = places.candidates(command_id).map(|place| &self.oldest_first[place]);
         let first = candidates.find(|candidate| candidate.command_id == command_id)?;
         if first.fingerprint != fingerprint {
-            return Some(Err(Rejection::CommandIdReused { command_id }));
+            return Some(Err(Rejection::CommandIdReused { command_id }.into()));
         }
-        Some(first.outcome.clone().map_err(Arc::unwrap_or_clone))
+        let refused =
+            |it| Refused { rejection: Arc::unwrap_or_clone(it), details: first.details.clone() };
+        Some(first.outcome.clone().map_err(refused))
     }
 
     /// An outcome with a time in the future would keep all later ones from being evicted.
@@ -138,13 +146,14 @@ impl Outcomes {
         &mut self,
         command: &Command,
         now: Timestamp,
-        outcome: &Outcome,
+        outcome: &Result<Accepted, Refused>,
     ) -> Option<Timestamp> {
         self.oldest_first.push_back(Remembered {
             command_id: command.id,
             fingerprint: command.fingerprint,
             at: now,
-            outcome: outcome.clone().map_err(Arc::new),
+            outcome: outcome.clone().map_err(|it| Arc::new(it.rejection)),
+            details: outcome.as_ref().err().and_then(|it| it.details.clone()),
         });
         let (mut forgotten, mut forgotten_upto) = (0, None);
         while let Some(oldest) = self.oldest_first.front()
@@ -194,7 +203,7 @@ mod tests {
         Command::new(id, String::new(), at, body)
     }
 
-    fn accepted(revision: u64) -> Outcome {
+    fn accepted(revision: u64) -> Result<Accepted, Refused> {
         Ok(Accepted { revision: Revision(revision), subject: None, version: 0 })
     }
 

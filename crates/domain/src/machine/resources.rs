@@ -6,7 +6,7 @@ use uuid::Uuid;
 use crate::machine::EventRecord;
 use crate::model::ids::NodeId;
 use crate::model::resource::{Edit, Resource, Spec};
-use crate::model::{Invalid, Rejection};
+use crate::model::{Cause, Invalid, Refused, Rejection};
 
 /// All resources of one kind.
 #[derive(Debug, Clone)]
@@ -121,13 +121,13 @@ impl<S: Spec> Resources<S> {
     }
 
     /// Validates an edit by the rules common to all kinds, and returns whether it changes anything.
-    pub(crate) fn check(&self, edit: &Edit<S>) -> Result<bool, Rejection> {
+    pub(crate) fn check(&self, edit: &Edit<S>) -> Result<bool, Refused> {
         match edit {
             Edit::Create { id, spec } => self.check_new(*id, spec).map(|()| true),
             Edit::Update { id, expected_version, spec } => {
-                self.check_change(*id, *expected_version, spec)
+                Ok(self.check_change(*id, *expected_version, spec)?)
             }
-            Edit::Delete { id } => self.existing(*id).map(|_| true),
+            Edit::Delete { id } => Ok(self.existing(*id).map(|_| true)?),
         }
     }
 
@@ -139,12 +139,12 @@ impl<S: Spec> Resources<S> {
     }
 
     /// Checks that a new resource's id and keys are unused.
-    pub(crate) fn check_new(&self, id: S::Id, spec: &S) -> Result<(), Rejection> {
+    pub(crate) fn check_new(&self, id: S::Id, spec: &S) -> Result<(), Refused> {
         if self.version_of(id) > 0 {
             let holder = format!("another {}; ids are not reused", S::KIND);
-            return Err(taken("id", id.to_string(), holder));
+            return Err(Refused::new(taken("id", id.to_string(), holder), Cause::IdUsed));
         }
-        self.check_keys(id, spec)
+        Ok(self.check_keys(id, spec)?)
     }
 
     /// Returns whether an update changes anything. Rejects a version conflict, a move to another

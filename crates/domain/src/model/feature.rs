@@ -130,6 +130,9 @@ impl FeatureLevel {
     /// From this level, an erasure that is listed before a deletion of volumes runs before it.
     pub(crate) const ERASES_BEFORE_DELETION: Self = Self(8);
 
+    /// From this level, the outcome of a refused command has its cause.
+    pub const RECORDS_CAUSES: Self = Self(8);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

@@ -36,12 +36,6 @@ impl Invalid {
         Self { field: field.to_owned(), value: shown, reason: reason.into() }
     }
 
-    /// Whether a node was rejected because it has an allocation.
-    #[must_use]
-    pub fn is_allocated_node(&self) -> bool {
-        self.field == "node" && self.reason.starts_with(HAS_ALLOCATION)
-    }
-
     /// Prefixes the field's path with `parent`.
     #[must_use]
     pub fn under(mut self, parent: &str) -> Self {

@@ -1,6 +1,7 @@
 //! Values: ids, specs, deployments, disks, networks and reasons. Imports no other layer.
 
 pub mod allocation;
+mod cause;
 pub mod chassis;
 pub mod cleaning;
 pub mod conductor;
@@ -22,7 +23,9 @@ pub mod portgroup;
 mod problem;
 pub mod progress;
 mod reason;
+mod refused;
 pub(crate) mod rejection;
+mod remedy;
 pub mod resource;
 mod revision;
 pub mod rollout;
@@ -37,12 +40,15 @@ pub mod url_secrets;
 pub mod volume;
 mod warning;
 
+pub use self::cause::Cause;
 pub use self::feature::FeatureLevel;
 pub(crate) use self::invalid::HAS_ALLOCATION;
 pub use self::invalid::Invalid;
 pub use self::problem::Problem;
 pub use self::reason::Reason;
+pub use self::refused::{Details, Refused};
 pub use self::rejection::Rejection;
+pub use self::remedy::Remedy;
 pub use self::revision::{EventHash, Revision};
 pub use self::timestamp::Timestamp;
 pub use self::warning::Topic;

@@ -20,7 +20,7 @@ use crate::model::survey::{
     DiskPlan, DiskRules, Fate, Location, PreviewedDisks, Relocation, Shortfall, Source, Survey,
     Work, plan,
 };
-use crate::model::{FeatureLevel, Invalid, Problem, Reason, Rejection, Topic};
+use crate::model::{Cause, FeatureLevel, Invalid, Problem, Reason, Refused, Rejection, Topic};
 
 /// The mark of [`without_fates`]. It is no hexadecimal digit.
 const UNVERIFIED: char = 'u';
@@ -73,7 +73,7 @@ pub fn are_facts_of(facts: &str, node: NodeId) -> bool {
 ///
 /// # Errors
 /// The command's rejection.
-pub fn preview(state: &State, command: &Command) -> Result<Preview, Rejection> {
+pub fn preview(state: &State, command: &Command) -> Result<Preview, Refused> {
     let resets_root = command.body.terms().is_some_and(|it| !it.keeps(Part::RootDisk));
     of_events(state, &decide(state, command)?, resets_root)
 }
@@ -87,7 +87,7 @@ pub fn preview_turn(
     spec: &RolloutSpec,
     terms: &Terms,
     node: NodeId,
-) -> Result<Preview, Rejection> {
+) -> Result<Preview, Refused> {
     let origin = (PlanId::new(Uuid::nil()), RolloutId::new(Uuid::nil()));
     let mut events = rollout::turn(state, origin, spec, terms, node)?;
     network::complete_plans(state, &mut events);
@@ -98,7 +98,7 @@ fn of_events(
     state: &State,
     events: &[(Subject, Event)],
     resets_root: bool,
-) -> Result<Preview, Rejection> {
+) -> Result<Preview, Refused> {
     let (before, after) = state.dry_run(events)?;
     let node = after.node(before.id).unwrap_or(before);
     let plans = plans_of(&after, node);
@@ -140,20 +140,25 @@ fn of_events(
 /// Binds `terms` to the `facts` of an earlier preview of `command`, from feature level 7. `decide`
 /// then rejects the order if the facts have changed, or if the node changes before it is applied.
 pub fn bind(state: &State, command: &Command, facts: &str, terms: &mut Terms) {
-    match confirm(state, command, facts) {
-        Ok(expectation) => terms.expectation = Some(expectation),
-        Err(Rejection::Invalid(invalid)) => terms.preview_refusal = Some(invalid),
+    let mut refused = match confirm(state, command, facts) {
+        Ok(expectation) => return terms.expectation = Some(expectation),
+        Err(refused) => refused,
+    };
+    terms.preview_refusal = Some(if let Rejection::Invalid(invalid) = refused.rejection {
+        invalid
+    } else {
         // `decide` normally repeats the rejection, before it looks at the terms.
-        Err(rejection) => {
-            let reason = format!(
-                "has changed since the order was refused ({rejection}). Nothing was done; preview it again"
-            );
-            terms.preview_refusal = Some(Invalid::new("node", "", reason));
-        }
-    }
+        refused.details = Some(Box::new(Cause::PreviewOutdated.into()));
+        let reason = format!(
+            "has changed since the order was refused ({refused}). Nothing was done; preview it again"
+        );
+        Invalid::new("node", "", reason)
+    });
+    terms.preview_details =
+        refused.details.filter(|_| state.feature_level() >= FeatureLevel::RECORDS_CAUSES);
 }
 
-fn confirm(state: &State, command: &Command, facts: &str) -> Result<Expectation, Rejection> {
+fn confirm(state: &State, command: &Command, facts: &str) -> Result<Expectation, Refused> {
     let current = preview(state, command)?;
     // The last digest may be omitted, so that the order may have another image or other steps.
     if !(4..=5).contains(&facts.split('-').count()) {
@@ -166,14 +171,14 @@ fn confirm(state: &State, command: &Command, facts: &str) -> Result<Expectation,
         if current.reads_local_file() && current.digest.is_none() {
             invalid.reason += UNREAD_FILE;
         }
-        invalid
+        Refused::of_node(&current.node.label(), Cause::PreviewOutdated, invalid.reason)
     })?;
     let mut expectation = expectation::read(state, &decide(state, command)?, &current.facts)?;
     if let Some(previewed) = current.previewed.filter(|_| !facts.contains(UNVERIFIED)) {
         if previewed.source == Source::PythonAgent {
             let refuse = |it: Problem| {
                 let reason = format!("would fail with {}: {}", it.reason.as_str(), it.message);
-                Invalid::new("node", &current.node.label(), reason)
+                Refused::of_node(&current.node.label(), it.reason, reason)
             };
             previewed.check_for_python_agent().map_err(refuse)?;
         }

@@ -4,7 +4,6 @@ use super::problem::Problem;
 use crate::machine::rules::network;
 use crate::machine::rules::rollout::stages;
 use crate::machine::{Command, EventRecord, State, StoredParts};
-use crate::model::EventHash;
 use crate::model::Rejection;
 use crate::model::erasure::ChainedReport;
 use crate::model::ids::NodeId;
@@ -14,6 +13,7 @@ use crate::model::node::Node;
 use crate::model::rollout::{Rollout, Stage};
 use crate::model::site::Site;
 use crate::model::site::settings::OFF;
+use crate::model::{EventHash, HAS_ALLOCATION, Invalid};
 use crate::process::lease::Leases;
 use crate::queries::effects::WaitingOn;
 use crate::queries::preview::{self, Preview};
@@ -32,7 +32,7 @@ impl State {
     /// # Errors
     /// The command's rejection.
     pub fn preview(&self, command: &Command) -> Result<Preview, Rejection> {
-        preview::preview(self, command)
+        preview::preview(self, command).map_err(|it| it.rejection)
     }
 
     /// See [`share::share`].
@@ -134,5 +134,13 @@ impl Site {
     /// See [`Self::configuration`].
     pub fn effective<'a>(&'a self, key: &str, written: Option<&'a str>) -> &'a str {
         self.commanded(key).or(written).unwrap_or_else(|| self.value(key))
+    }
+}
+
+impl Invalid {
+    /// Whether a node was rejected because it has an allocation.
+    #[must_use]
+    pub fn is_allocated_node(&self) -> bool {
+        self.field == "node" && self.reason.starts_with(HAS_ALLOCATION)
     }
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::allocation::{AllocationSpec, GroupRequest, Shortage};
+use bessemer_domain::model::allocation::{AllocationOutcome, AllocationSpec, GroupRequest};
 use bessemer_domain::model::ids::{AllocationId, ConductorId, NodeId, NodeName};
 use bessemer_domain::model::node::{FieldChange, MachineHealth, NodeSpec};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::rollout::RolloutVerb;
 use bessemer_domain::model::site::SiteCommand;
-use bessemer_domain::{Command, CommandBody, FeatureLevel, Rejection, Timestamp};
+use bessemer_domain::{Command, CommandBody, FeatureLevel, Timestamp};
 use proptest::prelude::*;
 use serde_json::json;
 use uuid::Uuid;
@@ -76,10 +76,11 @@ fn allocate(world: &mut World, count: u64, options: &str) -> String {
     let before = all(world);
     if let Err(rejection) = world.send(request(world, count, options)) {
         assert_eq!(all(world), before);
-        let Rejection::Invalid(invalid) = &rejection else { return rejection.to_string() };
-        return Shortage::of_refusal(invalid).map_or_else(
+        let command = world.commands.last().unwrap();
+        let refused = world.state.try_command(command).unwrap_err();
+        return refused.details.map_or_else(
             || rejection.to_string(),
-            |it| format!("{} leaves {}", it.condition, it.found),
+            |it| format!("{} leaves {}", it.fields["condition"], it.fields["found"]),
         );
     }
     let new =
@@ -112,7 +113,10 @@ fn allocate_one(world: &mut World) -> Option<String> {
     let spec = Box::new(AllocationSpec { resource_class: "gold".into(), ..Default::default() });
     let allocation = Uuid::from_u128(world.commands.len() as u128).into();
     world.expect(CommandBody::CreateAllocation { allocation, spec, node: None });
-    Shortage::of_outcome(&world.state.allocation(allocation)?.outcome).map(|it| it.condition)
+    let AllocationOutcome::Error(error) = &world.state.allocation(allocation)?.outcome else {
+        return None;
+    };
+    Some(error.strip_prefix("no node fits: condition `")?.split_once('`')?.0.to_owned())
 }
 
 pub(crate) fn scenario() -> World {

@@ -7,7 +7,7 @@ use bessemer_domain::model::cleaning::CleaningPolicy;
 use bessemer_domain::model::site::{SiteCommand, settings};
 use bessemer_domain::{CommandBody, FeatureLevel, State};
 use bessemer_runtime::telemetry;
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 use tokio::time::sleep;
 
 use crate::operations::api::{Api, now};
@@ -54,7 +54,7 @@ pub(crate) async fn report_files(api: Arc<Api>) {
     }
 }
 
-async fn report(api: &Api, with_settings: bool) -> Result<(), Failure> {
+async fn report(api: &Api, with_settings: bool) -> Result<(), ApiError> {
     let changes = || {
         let member = api.config.member_id;
         let members = api.member_ids();
@@ -80,7 +80,7 @@ async fn report(api: &Api, with_settings: bool) -> Result<(), Failure> {
 }
 
 /// At feature level 5, the leader's file decides the erase priorities that it states.
-async fn configure_cleaning(api: &Api) -> Result<(), Failure> {
+async fn configure_cleaning(api: &Api) -> Result<(), ApiError> {
     let (level, current) =
         api.ledger.look(|state| (state.feature_level(), state.cleaning_policy()));
     let own = api.config.deploy;

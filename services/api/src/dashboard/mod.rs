@@ -19,6 +19,7 @@ mod live;
 mod node;
 mod phase;
 mod problem;
+mod remedies;
 mod rollout;
 mod samples;
 mod sign_in;

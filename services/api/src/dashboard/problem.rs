@@ -3,11 +3,11 @@
 use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{AppendHeaders, Html, IntoResponse, Response};
-use bessemer_wire::{Failure, http_status};
+use bessemer_wire::{ApiError, Failure};
 use maud::{Markup, html};
 
 use super::layout;
-use crate::upstream::RelayError;
+use super::remedies::in_dashboard;
 
 /// An error for display, with the API's reason code.
 #[derive(Debug)]
@@ -50,18 +50,23 @@ fn status(code: u16) -> StatusCode {
     StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-impl From<Failure> for Problem {
-    fn from(failure: Failure) -> Self {
-        let code = failure.code();
-        let problem =
-            Self::new(status(http_status(code.grpc())), code.reason(), failure.to_string());
-        Self { retry_after_seconds: failure.retry_after_seconds(), ..problem }
+impl From<ApiError> for Problem {
+    fn from(error: ApiError) -> Self {
+        let message = match error.remedy().and_then(in_dashboard) {
+            Some(remedy) => format!("{error}. {remedy}"),
+            None => error.to_string(),
+        };
+        let retry_after_seconds = error.failure().and_then(Failure::retry_after_seconds);
+        Self {
+            retry_after_seconds,
+            ..Self::new(status(error.http_status()), &error.reason(), message)
+        }
     }
 }
 
-impl From<RelayError> for Problem {
-    fn from(error: RelayError) -> Self {
-        Self::new(status(error.http_status()), &error.reason(), error.message().to_owned())
+impl From<Failure> for Problem {
+    fn from(failure: Failure) -> Self {
+        ApiError::from(failure).into()
     }
 }
 

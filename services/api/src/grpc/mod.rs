@@ -17,6 +17,7 @@ use prost::bytes::Bytes;
 use prost::{Message, Name};
 use tonic::Status;
 use tonic::service::Routes;
+use tonic_types::{ErrorDetails, StatusExt};
 
 use self::dispatch::{Handler, MESSAGE_BYTES_MAX, Method, Responses};
 use crate::operations::api::Api;
@@ -43,14 +44,21 @@ fn outgoing<M: Name + Default>(
     Ok(clearance.message(message)?.encode_to_vec().into())
 }
 
-/// A redacted or shortened error loses its details, because they repeat the message.
+/// A redacted or shortened error loses the values in its details, because they repeat the message.
 fn outgoing_error(clearance: Clearance, status: Status) -> Status {
-    let code = status.code();
-    let status = clearance.error(status.message()).map_or(status, |it| Status::new(code, it));
-    if status.message().len().max(status.details().len()) > ERROR_BYTES_MAX {
-        return Status::new(code, shortened(status.message()));
+    let redacted = clearance.error(status.message());
+    let message = redacted.as_deref().unwrap_or(status.message());
+    let is_too_long = message.len().max(status.details().len()) > ERROR_BYTES_MAX;
+    if redacted.is_none() && !is_too_long {
+        return status;
     }
-    status
+    let message = if is_too_long { shortened(message) } else { message.to_owned() };
+    let Some(mut info) = status.get_details_error_info() else {
+        return Status::new(status.code(), message);
+    };
+    info.metadata.retain(|key, _| ["cause", "remedy", "failure_reason"].contains(&key.as_str()));
+    let details = ErrorDetails::with_error_info(info.reason, info.domain, info.metadata);
+    Status::with_error_details(status.code(), message, details)
 }
 
 /// An error can quote a value of any size. Its field comes first and its reason last.

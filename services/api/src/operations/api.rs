@@ -17,7 +17,7 @@ use bessemer_proto::v1;
 use bessemer_runtime::telemetry;
 use bessemer_runtime::tls::Transport;
 use bessemer_secrets::KeyRing;
-use bessemer_wire::{Failure, mask};
+use bessemer_wire::{ApiError, Failure, mask};
 use futures::stream::{BoxStream, once};
 use futures::{Stream, StreamExt};
 use tokio::time::Instant;
@@ -71,7 +71,7 @@ pub(crate) struct Api {
 pub(crate) const USER_STREAM_LIFETIME: Duration = Duration::from_secs(60);
 
 /// A response stream.
-pub(crate) type ResponseStream<T> = BoxStream<'static, Result<T, Failure>>;
+pub(crate) type ResponseStream<T> = BoxStream<'static, Result<T, ApiError>>;
 
 /// The consistency that a read requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl Freshness {
 
 impl Api {
     /// A snapshot of the state with the given freshness.
-    pub(crate) async fn state(&self, freshness: Freshness) -> Result<State, Failure> {
+    pub(crate) async fn state(&self, freshness: Freshness) -> Result<State, ApiError> {
         self.look(freshness, State::clone).await
     }
 
@@ -102,7 +102,7 @@ impl Api {
         &self,
         freshness: Freshness,
         look: impl FnOnce(&State) -> T,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, ApiError> {
         let is_fresh = match freshness {
             Freshness::Any => true,
             Freshness::Bounded => {
@@ -121,19 +121,20 @@ impl Api {
         &self,
         caller: Caller,
         body: CommandBody,
-    ) -> Result<Accepted, Failure> {
+    ) -> Result<Accepted, ApiError> {
         let has_project = caller.project.is_some();
-        self.submit_traced(caller, body).await.map_err(|failure| match failure {
+        self.submit_traced(caller, body).await.map_err(|error| match error.rejection().cloned() {
             // The holder may be another project's.
-            Failure::Rejected(Rejection::AlreadyExists { field, value, .. }) if has_project => {
-                Rejection::AlreadyExists { field, value, holder: "another resource".to_owned() }
-                    .into()
+            Some(Rejection::AlreadyExists { field, value, .. }) if has_project => {
+                let holder = "another resource".to_owned();
+                let hidden = Rejection::AlreadyExists { field, value, holder };
+                error.cause().into_iter().fold(hidden.into(), ApiError::because)
             }
-            failure => failure,
+            _ => error,
         })
     }
 
-    async fn submit_traced(&self, caller: Caller, body: CommandBody) -> Result<Accepted, Failure> {
+    async fn submit_traced(&self, caller: Caller, body: CommandBody) -> Result<Accepted, ApiError> {
         if !telemetry::is_tracing() {
             return self.commit(vec![self.sealed(caller, body)?]).await;
         }
@@ -157,12 +158,20 @@ impl Api {
     }
 
     /// Appends commands as one log entry. Returns the first rejection, or else the last outcome.
-    pub(super) async fn commit(&self, commands: Vec<Command>) -> Result<Accepted, Failure> {
+    pub(super) async fn commit(&self, commands: Vec<Command>) -> Result<Accepted, ApiError> {
         let level = self.ledger.look(State::feature_level);
         commands.iter().try_for_each(|it| observe_only::check_level(&it.body, level))?;
+        let keys: Vec<_> = commands.iter().map(|it| (it.id, it.fingerprint)).collect();
         let proposed = self.commits.propose(commands).await;
         let outcomes = proposed.map_err(ledger_error::proposing)?.outcomes;
-        let outcome = outcomes.into_iter().reduce(Result::and);
+        // The ledger returns the released type. The state has the cause too.
+        let explained = outcomes.into_iter().zip(keys).map(|(outcome, (id, fingerprint))| {
+            outcome.map_err(|rejection| {
+                let recorded = self.ledger.look(|state| state.first_result(id, fingerprint)?.err());
+                recorded.unwrap_or_else(|| rejection.into())
+            })
+        });
+        let outcome = explained.reduce(Result::and);
         Ok(outcome.expect("the ledger gives one outcome for each command")?)
     }
 
@@ -203,11 +212,11 @@ impl Api {
     /// Ends the stream when this member stops, with an error that makes the client fail over.
     pub(crate) fn until_stopped<T: Send + 'static>(
         &self,
-        stream: impl Stream<Item = Result<T, Failure>> + Send + 'static,
+        stream: impl Stream<Item = Result<T, ApiError>> + Send + 'static,
     ) -> ResponseStream<T> {
         stream
             .take_until(self.stopping.clone().cancelled_owned())
-            .chain(once(std::future::ready(Err(Failure::Stopping))))
+            .chain(once(std::future::ready(Err(Failure::Stopping.into()))))
             .boxed()
     }
 }

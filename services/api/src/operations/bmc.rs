@@ -4,7 +4,7 @@
 use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 use serde_json::Value;
 
 use crate::operations::api::{Api, Freshness};
@@ -19,11 +19,11 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetNodeHealthRequest,
-    ) -> Result<v1::NodeHealth, Failure> {
+    ) -> Result<v1::NodeHealth, ApiError> {
         let reference: NodeReference = request.node.parse()?;
         let place = |state: &State| {
             let node = reference.find_for(requester.who.project(), state)?;
-            Ok::<_, Failure>((node.id.to_string(), conductor_address(state, node)?))
+            Ok::<_, ApiError>((node.id.to_string(), conductor_address(state, node)?))
         };
         let (node, address) = self.look(Freshness::Latest, place).await??;
         conductors::health(&self.transport, &address, v1::GetNodeHealthRequest { node, ..request })
@@ -37,12 +37,12 @@ impl Api {
         reference: &NodeReference,
         method: String,
         arguments: JsonMap,
-    ) -> Result<Value, Failure> {
+    ) -> Result<Value, ApiError> {
         let place = |state: &State| {
             let node = reference.find_for(project, state)?;
             if project.is_some() {
                 let reason = "that requires access to all nodes";
-                return Err(Failure::from(project::denied(
+                return Err(ApiError::from(project::denied(
                     project,
                     "call vendor methods of",
                     node,

@@ -8,7 +8,7 @@ use bessemer_domain::{CommandBody, Invalid};
 use bessemer_ledger::{Change, MemberId, MemberStatus};
 use bessemer_proto::{message, v1};
 use bessemer_runtime::disk::Space;
-use bessemer_wire::{Failure, conductor};
+use bessemer_wire::{ApiError, Failure, conductor};
 use futures::StreamExt;
 use tokio::time::{Instant, sleep};
 
@@ -27,7 +27,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::GetStatusRequest,
-    ) -> Result<v1::ClusterStatus, Failure> {
+    ) -> Result<v1::ClusterStatus, ApiError> {
         let (status, state) = (self.ledger.status(), self.ledger.state());
         Ok(v1::ClusterStatus {
             cluster_id: state.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
@@ -70,7 +70,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::GetClockRequest,
-    ) -> Result<v1::Clock, Failure> {
+    ) -> Result<v1::Clock, ApiError> {
         Ok(message!(v1::Clock { time: Some(SystemTime::now().into()) }))
     }
 
@@ -78,7 +78,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::ListMembersRequest,
-    ) -> Result<v1::ListMembersResponse, Failure> {
+    ) -> Result<v1::ListMembersResponse, ApiError> {
         Ok(v1::ListMembersResponse { members: self.members().await })
     }
 
@@ -87,7 +87,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::ListConductorsRequest,
-    ) -> Result<v1::ListConductorsResponse, Failure> {
+    ) -> Result<v1::ListConductorsResponse, ApiError> {
         let revision = self.ledger.look(|state| state.tip().revision.0);
         Ok(v1::ListConductorsResponse { revision, conductors: self.conductors() })
     }
@@ -96,7 +96,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DrainConductorRequest,
-    ) -> Result<v1::Conductor, Failure> {
+    ) -> Result<v1::Conductor, ApiError> {
         let (caller, request) = requester.identify("drain_conductor", request)?;
         let conductor = conductor_id(&request.conductor)?;
         let body =
@@ -108,7 +108,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ResumeConductorRequest,
-    ) -> Result<v1::Conductor, Failure> {
+    ) -> Result<v1::Conductor, ApiError> {
         let (caller, request) = requester.identify("resume_conductor", request)?;
         let conductor = conductor_id(&request.conductor)?;
         let body = CommandBody::ResumeConductor { conductor: conductor.clone() };
@@ -119,7 +119,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ForgetConductorRequest,
-    ) -> Result<v1::ForgetConductorResponse, Failure> {
+    ) -> Result<v1::ForgetConductorResponse, ApiError> {
         let (caller, request) = requester.identify("forget_conductor", request)?;
         self.submit(
             caller,
@@ -133,7 +133,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::AddMemberRequest,
-    ) -> Result<v1::ChangeMembersResponse, Failure> {
+    ) -> Result<v1::ChangeMembersResponse, ApiError> {
         let v1::AddMemberRequest { id, address } = request;
         if self.site().hosts.get(&id).is_some_and(|host| host.state > HostState::Active) {
             return Err(Invalid::new(
@@ -151,7 +151,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::PromoteMemberRequest,
-    ) -> Result<v1::ChangeMembersResponse, Failure> {
+    ) -> Result<v1::ChangeMembersResponse, ApiError> {
         let change = Change::Promote { id: member_id(request.id)? };
         self.change_members(change).await
     }
@@ -160,7 +160,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::RemoveMemberRequest,
-    ) -> Result<v1::ChangeMembersResponse, Failure> {
+    ) -> Result<v1::ChangeMembersResponse, ApiError> {
         let v1::RemoveMemberRequest { id, force } = request;
         let change = Change::Remove { id: member_id(id)?, force };
         self.change_members(change).await
@@ -170,7 +170,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::TakeSnapshotRequest,
-    ) -> Result<v1::TakeSnapshotResponse, Failure> {
+    ) -> Result<v1::TakeSnapshotResponse, ApiError> {
         let log_index = self.ledger.snapshot().await.map_err(ledger_error::snapshotting)?;
         let member_id = self.config.member_id;
         Ok(v1::TakeSnapshotResponse { member_id, log_index })
@@ -180,7 +180,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::BackupRequest,
-    ) -> Result<ResponseStream<v1::BackupResponse>, Failure> {
+    ) -> Result<ResponseStream<v1::BackupResponse>, ApiError> {
         let backup = self.ledger.backup().await.map_err(ledger_error::reading)?;
         let slices = backup.ok_or(Failure::NoLeader)?.map(|slice| match slice {
             Ok(slice) => Ok(v1::BackupResponse { slice }),
@@ -195,7 +195,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::TransferLeaderRequest,
-    ) -> Result<v1::ChangeMembersResponse, Failure> {
+    ) -> Result<v1::ChangeMembersResponse, ApiError> {
         let change = Change::TransferLeader { id: member_id(request.id)? };
         let mut response = self.change_members(change).await?;
         let deadline = Instant::now() + NEW_LEADER_DELAY;
@@ -214,14 +214,14 @@ impl Api {
         caller: Caller,
         conductor: &ConductorId,
         body: CommandBody,
-    ) -> Result<v1::Conductor, Failure> {
+    ) -> Result<v1::Conductor, ApiError> {
         self.submit(caller, body).await?;
         let id = conductor.to_string();
         let changed = self.conductors().into_iter().find(|conductor| conductor.id == id);
-        changed.ok_or_else(|| Failure::not_found("conductor", &id))
+        changed.ok_or_else(|| ApiError::not_found("conductor", &id))
     }
 
-    async fn change_members(&self, change: Change) -> Result<v1::ChangeMembersResponse, Failure> {
+    async fn change_members(&self, change: Change) -> Result<v1::ChangeMembersResponse, ApiError> {
         let changed = self.ledger.change(&change).await.map_err(ledger_error::changing)?.changed;
         Ok(v1::ChangeMembersResponse { changed, members: self.members().await })
     }
@@ -241,12 +241,12 @@ impl Api {
     }
 }
 
-fn conductor_id(id: &str) -> Result<ConductorId, Failure> {
+fn conductor_id(id: &str) -> Result<ConductorId, ApiError> {
     Ok(ConductorId::try_new(id)
         .map_err(|invalid| Invalid { field: "conductor".to_owned(), ..invalid })?)
 }
 
-fn member_id(id: u64) -> Result<MemberId, Failure> {
+fn member_id(id: u64) -> Result<MemberId, ApiError> {
     if id == 0 {
         return Err(Invalid::new("id", "0", "is not a member id; ids start at 1").into());
     }

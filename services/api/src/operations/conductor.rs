@@ -10,7 +10,7 @@ use bessemer_domain::{Command, CommandBody, FeatureLevel, Invalid, Revision, Sta
 use bessemer_ledger::StoredEvent;
 use bessemer_proto::v1;
 use bessemer_proto::v1::replicate_response::Update;
-use bessemer_wire::Failure;
+use bessemer_wire::{ApiError, Failure};
 use futures::StreamExt;
 use futures::stream::{iter, select};
 use prost::bytes::Bytes;
@@ -41,7 +41,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ProposeRequest,
-    ) -> Result<v1::ProposeResponse, Failure> {
+    ) -> Result<v1::ProposeResponse, ApiError> {
         let conductor = conductor(&requester.who);
         let commands = decode(&request.commands)?;
         if let Some(conductor) = &conductor {
@@ -60,7 +60,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::HeartbeatRequest,
-    ) -> Result<v1::HeartbeatResponse, Failure> {
+    ) -> Result<v1::HeartbeatResponse, ApiError> {
         let caller = conductor(&requester.who);
         let conductor = ConductorId::try_new(&request.conductor_id)?;
         if let Some(caller) = &caller {
@@ -88,7 +88,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::ReplicateRequest,
-    ) -> Result<ResponseStream<v1::ReplicateResponse>, Failure> {
+    ) -> Result<ResponseStream<v1::ReplicateResponse>, ApiError> {
         let state = self.state(Freshness::Latest).await?;
         let after = reached("after_revision", request.after_revision, &state)?;
         // A replica that is older than the retained events needs the full state.
@@ -123,7 +123,7 @@ fn conductor(who: &Who) -> Option<Identity> {
 impl Api {
     /// Checks that a conductor may submit this command, and does so under its own name. Users'
     /// commands go through other operations, which authenticate the user.
-    fn check_job(&self, caller: &Identity, command: &Command) -> Result<(), Failure> {
+    fn check_job(&self, caller: &Identity, command: &Command) -> Result<(), ApiError> {
         if command.actor != caller.actor() {
             return Err(self.denied(caller, &format!("a command by `{}`", command.actor)));
         }
@@ -153,14 +153,14 @@ impl Api {
         }
     }
 
-    fn check_name(&self, caller: &Identity, conductor: &ConductorId) -> Result<(), Failure> {
+    fn check_name(&self, caller: &Identity, conductor: &ConductorId) -> Result<(), ApiError> {
         if caller.name == conductor.as_str() {
             return Ok(());
         }
         Err(self.denied(caller, &format!("a request for conductor `{conductor}`")))
     }
 
-    fn denied(&self, caller: &Identity, what: &str) -> Failure {
+    fn denied(&self, caller: &Identity, what: &str) -> ApiError {
         let refusal = Refusal::Denied {
             who: caller.to_string(),
             what: "bessemer.v1.ConductorService".to_owned(),
@@ -169,7 +169,7 @@ impl Api {
             ),
         };
         self.guard.note(&refusal);
-        refusal.into()
+        Failure::from(refusal).into()
     }
 
     /// Records a heartbeat. Returns false if the conductor must register first.
@@ -209,7 +209,7 @@ impl Api {
 
     /// Encodes the state, or shares an encoding that is still being sent: conductors start
     /// together, and each copy may take hundreds of megabytes. Later changes follow as events.
-    async fn encoded(&self, state: State) -> Result<Arc<EncodedState>, Failure> {
+    async fn encoded(&self, state: State) -> Result<Arc<EncodedState>, ApiError> {
         let mut shared = Arc::clone(&self.encoded_state).lock_owned().await;
         if let Some(encoded) = shared.upgrade() {
             return Ok(encoded);
@@ -248,7 +248,7 @@ impl Api {
     pub(super) fn keepalives<T: Clone + Send>(
         &self,
         message: T,
-    ) -> impl futures::Stream<Item = Result<T, Failure>> + Send + use<T> {
+    ) -> impl futures::Stream<Item = Result<T, ApiError>> + Send + use<T> {
         let ledger = self.ledger.clone();
         IntervalStream::new(interval(KEEPALIVE_INTERVAL)).filter_map(move |_| {
             std::future::ready(ledger.status().leader.map(|_| Ok(message.clone())))
@@ -258,7 +258,7 @@ impl Api {
     fn events_after(
         &self,
         after: Revision,
-    ) -> impl futures::Stream<Item = Result<v1::ReplicateResponse, Failure>> + Send + use<> {
+    ) -> impl futures::Stream<Item = Result<v1::ReplicateResponse, ApiError>> + Send + use<> {
         self.ledger.watch(after).map(|batch| {
             let events =
                 batch.map_err(ledger_error::watching)?.into_iter().map(as_stored).collect();
@@ -328,9 +328,9 @@ pub(crate) fn level_of_conductors(
     levels.min().unwrap_or(FeatureLevel::SUPPORTED)
 }
 
-pub(super) fn unencoded(error: &dyn std::fmt::Display) -> Failure {
+pub(super) fn unencoded(error: &dyn std::fmt::Display) -> ApiError {
     tracing::error!(%error, "the state cannot be encoded");
-    Failure::Stored { what: "the state cannot be encoded".to_owned() }
+    Failure::Stored { what: "the state cannot be encoded".to_owned() }.into()
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use bessemer_domain::queries::access::Refusal;
 use bessemer_ledger::Ledger;
 use bessemer_proto::v1::console_request::Request as ConsoleMessage;
 use bessemer_proto::v1::{ConsoleRequest, ConsoleResponse, OpenConsole};
-use bessemer_wire::{Failure, console};
+use bessemer_wire::{ApiError, Failure, console};
 use futures::stream::{once, try_unfold};
 use futures::{Stream, StreamExt, TryStreamExt};
 use tokio::time::interval;
@@ -23,7 +23,7 @@ use crate::operations::caller::Requester;
 use crate::operations::lookup::conductor_address;
 use crate::operations::project;
 use crate::operations::reference::NodeReference;
-use crate::upstream::{RelayError, Relayed, conductors};
+use crate::upstream::{Relayed, conductors};
 
 /// How often the caller's access to the node is checked.
 const POLL_PERIOD: Duration = Duration::from_secs(1);
@@ -33,14 +33,14 @@ impl Api {
         &self,
         requester: &Requester,
         mut requests: impl Stream<Item = ConsoleRequest> + Send + Unpin + 'static,
-    ) -> Result<Relayed<ConsoleResponse>, RelayError> {
+    ) -> Result<Relayed<ConsoleResponse>, ApiError> {
         let who = &requester.who;
-        let open = console::opening(requests.next().await).map_err(Failure::from)?;
+        let open = console::opening(requests.next().await).map_err(ApiError::from)?;
         let reference: NodeReference = open.node.parse().map_err(Failure::Invalid)?;
         let place = |state: &State| {
             let node = reference.find_for(who.project(), state)?;
             project::check_console(who.project(), state, node)?;
-            Ok::<_, Failure>((node.id, conductor_address(state, node)?))
+            Ok::<_, ApiError>((node.id, conductor_address(state, node)?))
         };
         let (node, address) = self.look(Freshness::Latest, place).await??;
         let is_site_operator = who.project().is_none();
@@ -69,14 +69,14 @@ impl Api {
             let _closes_input = closes_input;
             tokio::select! {
                 failure = watched.lost() => failure,
-                () = stopping.cancelled() => Failure::Stopping,
+                () = stopping.cancelled() => Failure::Stopping.into(),
             }
         });
         let responses =
             try_unfold((responses, end, access), |(mut responses, mut end, access)| async move {
                 let response = tokio::select! {
                     response = responses.try_next() => response?,
-                    failure = &mut end => return Err(RelayError::from(failure)),
+                    failure = &mut end => return Err(ApiError::from(failure)),
                 };
                 // The conductor ends the console with its input, which a refusal may have cut off.
                 if let Some(refusal) = access.refusal.get().filter(|_| response.is_none()) {
@@ -95,7 +95,7 @@ struct Access {
     ledger: Ledger,
     node: NodeId,
     project: Option<String>,
-    refusal: OnceLock<Failure>,
+    refusal: OnceLock<ApiError>,
 }
 
 impl Access {
@@ -113,7 +113,7 @@ impl Access {
         self.refusal.get().is_none()
     }
 
-    async fn lost(&self) -> Failure {
+    async fn lost(&self) -> ApiError {
         let mut checks = interval(POLL_PERIOD);
         while self.allows(|_, _, _| Ok(())) {
             checks.tick().await;

@@ -7,7 +7,7 @@ use bessemer_domain::model::site::{Site, SiteCommand};
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::prepare_image_response::Update;
-use bessemer_wire::{Failure, deployment, time};
+use bessemer_wire::{ApiError, Failure, deployment, time};
 use futures::StreamExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -16,8 +16,8 @@ use crate::operations::api::Api;
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::commit::Commits;
 
+use crate::upstream::Relayed;
 use crate::upstream::image_caches::ImageCaches;
-use crate::upstream::{RelayError, Relayed};
 
 const NAME_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -26,10 +26,10 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::PrepareImageRequest,
-    ) -> Result<Relayed<v1::PrepareImageResponse>, RelayError> {
+    ) -> Result<Relayed<v1::PrepareImageResponse>, ApiError> {
         // An invalid request is refused even if no cache is reachable.
         deployment::image_spec_from_proto(&request.image.clone().unwrap_or_default())
-            .map_err(|invalid| Failure::from(invalid.under("image")))?;
+            .map_err(|invalid| ApiError::from(invalid.under("image")))?;
         // The later request takes a name, also from one that had a clock which was ahead.
         let previous = self.site().image_names.get(&request.name).map(|it| it.at);
         let named_at =
@@ -52,7 +52,7 @@ impl Api {
             }
             let last = prepared
                 .map(|image| v1::PrepareImageResponse { update: Some(Update::Image(image)) });
-            sender.send(last.map_err(RelayError::from)).await.ok();
+            sender.send(last.map_err(ApiError::from)).await.ok();
         });
         // A refusal is the error of the call, and not the first item of its stream.
         let mut responses = ReceiverStream::new(responses);
@@ -65,7 +65,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::GetImageRequest,
-    ) -> Result<v1::Image, RelayError> {
+    ) -> Result<v1::Image, ApiError> {
         Ok(self.current_caches().await.get(&request.image).await?)
     }
 
@@ -73,7 +73,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::ListImagesRequest,
-    ) -> Result<v1::ListImagesResponse, RelayError> {
+    ) -> Result<v1::ListImagesResponse, ApiError> {
         let images = self.current_caches().await.list().await?;
         Ok(v1::ListImagesResponse { images })
     }
@@ -82,7 +82,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::VerifyImageRequest,
-    ) -> Result<Relayed<v1::VerifyImageResponse>, RelayError> {
+    ) -> Result<Relayed<v1::VerifyImageResponse>, ApiError> {
         let progress = self.image_caches().verify(&request.image).await?;
         Ok(progress.take_until(self.stopping.clone().cancelled_owned()).boxed())
     }
@@ -91,7 +91,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::PinImageRequest,
-    ) -> Result<v1::Image, RelayError> {
+    ) -> Result<v1::Image, ApiError> {
         let v1::PinImageRequest { image: reference, pinned } = request;
         let caches = self.current_caches().await;
         let image = match caches.get(&reference).await {
@@ -119,7 +119,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::EvictImageRequest,
-    ) -> Result<v1::EvictImageResponse, RelayError> {
+    ) -> Result<v1::EvictImageResponse, ApiError> {
         let caches = self.current_caches().await;
         let image = caches.get(&request.image).await?;
         let id = image.manifest_digest.clone();
@@ -188,9 +188,9 @@ fn lost_pin(site: &Site, reference: &str) -> Option<v1::Image> {
 }
 
 /// Below feature level 6, nothing repeats a request for a cache that missed it.
-fn require_all(missed: &BTreeSet<String>) -> Result<(), Failure> {
+fn require_all(missed: &BTreeSet<String>) -> Result<(), ApiError> {
     missed.first().map_or(Ok(()), |url| {
         let message = format!("image cache {url} is down; repeat the request when it is back");
-        Err(Failure::NotYetSupported { message })
+        Err(Failure::NotYetSupported { message }.into())
     })
 }

@@ -4,7 +4,7 @@ use bessemer_domain::model::inspection::InspectionRuleSpec;
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, inspection_rule};
+use bessemer_wire::{ApiError, inspection_rule};
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -28,7 +28,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateInspectionRuleRequest,
-    ) -> Result<v1::InspectionRule, Failure> {
+    ) -> Result<v1::InspectionRule, ApiError> {
         let (caller, request) = requester.identify("create_inspection_rule", request)?;
         let id = new_id(&request.id)?.into();
         let spec = inspection_rule::spec_from_proto(request.spec.as_ref());
@@ -41,7 +41,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::GetInspectionRuleRequest,
-    ) -> Result<v1::InspectionRule, Failure> {
+    ) -> Result<v1::InspectionRule, ApiError> {
         INSPECTION_RULES.get(self, &request.rule, request.stale_ok).await
     }
 
@@ -49,7 +49,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::ListInspectionRulesRequest,
-    ) -> Result<v1::ListInspectionRulesResponse, Failure> {
+    ) -> Result<v1::ListInspectionRulesResponse, ApiError> {
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
         let state = self.state(freshness).await?;
         let mut rules: Vec<_> = state.inspection_rules().iter().collect();
@@ -62,7 +62,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::UpdateInspectionRuleRequest,
-    ) -> Result<v1::InspectionRule, Failure> {
+    ) -> Result<v1::InspectionRule, ApiError> {
         let (caller, request) = requester.identify("update_inspection_rule", request)?;
         let spec = inspection_rule::spec_from_proto(request.spec.as_ref());
         let spec = Box::new(spec?);
@@ -77,7 +77,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeleteInspectionRuleRequest,
-    ) -> Result<v1::DeleteInspectionRuleResponse, Failure> {
+    ) -> Result<v1::DeleteInspectionRuleResponse, ApiError> {
         let (caller, request) = requester.identify("delete_inspection_rule", request)?;
         let delete = |state: &State| {
             Ok(Edit::Delete { id: find(state.inspection_rules(), &request.rule)?.id })

@@ -4,9 +4,9 @@ use bessemer_domain::Invalid;
 use bessemer_ledger::{
     ChangeError, MemberId, ProposeError, ReadError, SnapshotError, StoreError, WatchError,
 };
-use bessemer_wire::Failure;
+use bessemer_wire::{ApiError, Failure};
 
-pub(crate) fn proposing(error: ProposeError) -> Failure {
+pub(crate) fn proposing(error: ProposeError) -> ApiError {
     match error {
         ProposeError::NoLeader { .. } => Failure::NoLeader,
         ProposeError::TimedOut { waited } => {
@@ -27,25 +27,28 @@ pub(crate) fn proposing(error: ProposeError) -> Failure {
         }
         ProposeError::Stopped { .. } => Failure::Stopping,
     }
+    .into()
 }
 
-pub(crate) fn reading(error: ReadError) -> Failure {
+pub(crate) fn reading(error: ReadError) -> ApiError {
     match error {
         ReadError::NoLeader { .. } => Failure::NoLeader,
         ReadError::Stopped { .. } => Failure::Stopping,
     }
+    .into()
 }
 
-pub(crate) fn snapshotting(error: SnapshotError) -> Failure {
+pub(crate) fn snapshotting(error: SnapshotError) -> ApiError {
     match error {
         SnapshotError::TimedOut { waited } => {
             Failure::TimedOut { operation: "the snapshot", limit: waited }
         }
         SnapshotError::Stopped { .. } => Failure::Stopping,
     }
+    .into()
 }
 
-pub(crate) fn changing(error: ChangeError) -> Failure {
+pub(crate) fn changing(error: ChangeError) -> ApiError {
     let message = error.to_string();
     let ids = |members: Vec<MemberId>| members.into_iter().map(|id| id.0).collect();
     match error {
@@ -67,10 +70,11 @@ pub(crate) fn changing(error: ChangeError) -> Failure {
         ChangeError::TimedOut { .. } => Failure::ChangeUnfinished { message },
         ChangeError::Stopped { .. } => Failure::Stopping,
     }
+    .into()
 }
 
 /// The details are for the operator of this member, not for the caller.
-pub(crate) fn loading(error: StoreError) -> Failure {
+pub(crate) fn loading(error: StoreError) -> ApiError {
     if !matches!(error, StoreError::Dropped { .. }) {
         tracing::error!(%error, "stored events cannot be read");
     }
@@ -84,11 +88,12 @@ pub(crate) fn loading(error: StoreError) -> Failure {
             Failure::Stored { what: format!("{record} is corrupt") }
         }
     }
+    .into()
 }
 
-pub(crate) fn watching(error: WatchError) -> Failure {
+pub(crate) fn watching(error: WatchError) -> ApiError {
     match error {
         WatchError::Store(error) => loading(error),
-        WatchError::Stopped { .. } => Failure::Stopping,
+        WatchError::Stopped { .. } => Failure::Stopping.into(),
     }
 }

@@ -8,7 +8,7 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::operation::{Operation, OperationKind};
 use bessemer_domain::{Invalid, State, Timestamp};
 use bessemer_proto::{message, v1};
-use bessemer_wire::{Failure, time};
+use bessemer_wire::{ApiError, time};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
@@ -47,14 +47,14 @@ impl Cursor {
     }
 }
 
-type LogResponses = Vec<(String, Result<v1::ReadLogsResponse, Failure>)>;
+type LogResponses = Vec<(String, Result<v1::ReadLogsResponse, ApiError>)>;
 
 impl Api {
     pub(crate) async fn get_node_logs(
         &self,
         _requester: &Requester,
         request: v1::GetNodeLogsRequest,
-    ) -> Result<v1::NodeLogs, Failure> {
+    ) -> Result<v1::NodeLogs, ApiError> {
         let mut cursor = Cursor::parse(&request.cursor)?;
         let state = self.state(Freshness::Latest).await?;
         let (node, named) = subject(&state, &request)?;
@@ -122,7 +122,7 @@ impl Api {
 fn subject<'a>(
     state: &'a State,
     request: &v1::GetNodeLogsRequest,
-) -> Result<(NodeId, Option<&'a Operation>), Failure> {
+) -> Result<(NodeId, Option<&'a Operation>), ApiError> {
     let named = Some(&request.operation).filter(|id| !id.is_empty());
     let named = named.map(|id| operation::find(None, state, id)).transpose()?;
     let node = match (named, request.node.parse::<NodeReference>()) {

@@ -27,7 +27,7 @@ use bessemer_domain::queries::warnings::of_order;
 use bessemer_domain::{CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
-use bessemer_wire::{Failure, node, redact, spec};
+use bessemer_wire::{ApiError, node, redact, spec};
 use uuid::Uuid;
 
 pub(super) use self::list::history_id;
@@ -45,7 +45,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateNodeRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("create_node", request)?;
         let node = self.create(caller, request).await?;
         self.committed_node(requester, node)
@@ -55,7 +55,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetNodeRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let who = &requester.who;
         let reference: NodeReference = request.node.parse()?;
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
@@ -83,12 +83,12 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetNodeFirmwareRequest,
-    ) -> Result<v1::NodeFirmware, Failure> {
+    ) -> Result<v1::NodeFirmware, ApiError> {
         let who = &requester.who;
         let reference: NodeReference = request.node.parse()?;
         let state = self.state(Freshness::Latest).await?;
         let node = reference.find_for(who.project(), &state)?;
-        let untold = || Failure::not_found("record of the firmware of node", &node.label());
+        let untold = || ApiError::not_found("record of the firmware of node", &node.label());
         let told = self.firmware_of(node)?.ok_or_else(untold)?;
         Ok(bessemer_wire::firmware::to_proto(told.firmware, told.at, told.revision))
     }
@@ -97,7 +97,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ValidateNodeRequest,
-    ) -> Result<v1::ValidateNodeResponse, Failure> {
+    ) -> Result<v1::ValidateNodeResponse, ApiError> {
         let who = &requester.who;
         let reference: NodeReference = request.node.parse()?;
         let state = self.state(Freshness::Latest).await?;
@@ -115,7 +115,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ListNodesRequest,
-    ) -> Result<v1::ListNodesResponse, Failure> {
+    ) -> Result<v1::ListNodesResponse, ApiError> {
         let who = &requester.who;
         self.node_page(request, who).await
     }
@@ -124,7 +124,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeleteNodeRequest,
-    ) -> Result<v1::DeleteNodeResponse, Failure> {
+    ) -> Result<v1::DeleteNodeResponse, ApiError> {
         let (caller, request) = requester.identify("delete_node", request)?;
         let expected_version = expected(request.version);
         self.mutate(caller, &request.node, Freshness::Any, |_, node| {
@@ -138,7 +138,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         self.verb("manage_node", requester, request, ProvisionVerb::Manage).await
     }
 
@@ -146,7 +146,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         self.verb("inspect_node", requester, request, ProvisionVerb::Inspect).await
     }
 
@@ -154,7 +154,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CleanNodeRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("clean_node", request)?;
         self.order(requester, caller, Action::Clean(request), Terms::default()).await
     }
@@ -163,7 +163,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         self.verb("provide_node", requester, request, ProvisionVerb::Provide).await
     }
 
@@ -171,7 +171,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("reset_observed_node", request)?;
         let expected_version = expected(request.version);
         let node = self
@@ -186,7 +186,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("make_node_available", request)?;
         if request.version != 0 {
             return Err(bessemer_domain::Invalid::new(
@@ -208,7 +208,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         self.verb("undeploy_node", requester, request, ProvisionVerb::Undeploy).await
     }
 
@@ -216,7 +216,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         self.verb("abort_node", requester, request, ProvisionVerb::Abort).await
     }
 
@@ -224,7 +224,7 @@ impl Api {
         &self,
         requester: &Requester,
         mut request: v1::RescueNodeRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         // Remove the password first: the fingerprint is stored, and must not depend on it.
         let password = std::mem::take(&mut request.rescue_password);
         let (caller, request) = requester.identify("rescue_node", request)?;
@@ -237,7 +237,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         self.verb("unrescue_node", requester, request, ProvisionVerb::Unrescue).await
     }
 
@@ -245,7 +245,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ServiceNodeRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("service_node", request)?;
         self.order(requester, caller, Action::Service(request), Terms::default()).await
     }
@@ -254,7 +254,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeVerbRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         self.verb("unhold_node", requester, request, ProvisionVerb::Unhold).await
     }
 
@@ -262,7 +262,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SetNodePowerRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("set_node_power", request)?;
         let body = |state: &State, node| {
             order::check_holder(state, node)?;
@@ -277,7 +277,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SetNodePowerRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("set_node_power", request)?;
         let body = |_: &State, node| Ok(order::power(node, &request)?);
         self.order_node(requester, caller, &request.node, body).await
@@ -287,7 +287,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SetNodeIndicatorRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("set_node_indicator", request)?;
         let change = ManagementChange::Indicator(request.state.parse()?);
         self.set_management(requester, caller, &request.node, request.version, change).await
@@ -297,7 +297,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SetNodeBootModeRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("set_node_boot_mode", request)?;
         let change = ManagementChange::BootMode(request.boot_mode.parse()?);
         self.set_management(requester, caller, &request.node, request.version, change).await
@@ -307,7 +307,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SetNodeSecureBootRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("set_node_secure_boot", request)?;
         let change = ManagementChange::SecureBoot(request.enabled);
         self.set_management(requester, caller, &request.node, request.version, change).await
@@ -317,7 +317,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SetNodeVirtualMediaRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("set_node_virtual_media", request)?;
         let change =
             ManagementChange::VirtualMedia(Some(request.image_url).filter(|it| !it.is_empty()));
@@ -328,7 +328,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SetNodeMaintenanceRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("set_node_maintenance", request)?;
         let expected_version = expected(request.version);
         let node = self
@@ -345,7 +345,7 @@ impl Api {
     pub(super) fn create_command(
         &self,
         mut request: v1::CreateNodeRequest,
-    ) -> Result<(NodeId, CommandBody), Failure> {
+    ) -> Result<(NodeId, CommandBody), ApiError> {
         if let Some(spec) = &mut request.spec {
             self.fill_in(spec);
             let default: Option<String> = self.setting(settings::DEFAULT_NETWORK_INTERFACE);
@@ -372,7 +372,7 @@ impl Api {
         &self,
         caller: Caller,
         request: v1::CreateNodeRequest,
-    ) -> Result<NodeId, Failure> {
+    ) -> Result<NodeId, ApiError> {
         self.confirm_site().await?;
         let (node, body) = match &caller.project {
             Some(project) => self.create_own(&caller, project, request).await?,
@@ -392,7 +392,7 @@ impl Api {
         caller: &Caller,
         project: &str,
         mut request: v1::CreateNodeRequest,
-    ) -> Result<(NodeId, CommandBody), Failure> {
+    ) -> Result<(NodeId, CommandBody), ApiError> {
         let given = request.spec.get_or_insert_default();
         if given.owner.is_empty() {
             project.clone_into(&mut given.owner);
@@ -403,7 +403,7 @@ impl Api {
         let (id, body) = self.create_command(request)?;
         let state = self.state(Freshness::Latest).await?;
         // A retry would find its own node on the BMC.
-        if state.first_outcome(caller.command_id, caller.fingerprint).is_none()
+        if state.first_result(caller.command_id, caller.fingerprint).is_none()
             && let CommandBody::CreateNode { spec: defaults, .. } = plain
             && let CommandBody::CreateNode { name, spec, .. } = body.order()
         {
@@ -427,7 +427,7 @@ impl Api {
         requester: &Requester,
         request: v1::NodeVerbRequest,
         verb: ProvisionVerb,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify(operation, request)?;
         self.start(requester, caller, &request.node, request.version, verb).await
     }
@@ -439,7 +439,7 @@ impl Api {
         node: &str,
         version: u64,
         verb: ProvisionVerb,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let expected_version = expected(version);
         let mut warnings = Vec::new();
         let body = |state: &State, node| {
@@ -458,7 +458,7 @@ impl Api {
         node: &str,
         version: u64,
         change: ManagementChange,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let expected_version = expected(version);
         let body =
             |_: &State, node| Ok(CommandBody::SetManagement { node, expected_version, change });
@@ -471,8 +471,8 @@ impl Api {
         requester: &Requester,
         caller: Caller,
         reference: &str,
-        body: impl FnOnce(&State, NodeId) -> Result<CommandBody, Failure>,
-    ) -> Result<v1::Node, Failure> {
+        body: impl FnOnce(&State, NodeId) -> Result<CommandBody, ApiError>,
+    ) -> Result<v1::Node, ApiError> {
         let id = caller.command_id;
         let node = self.mutate(caller, reference, Freshness::Any, body).await?;
         self.node_with_operation(requester, node, Some(id))
@@ -487,8 +487,8 @@ impl Api {
         caller: Caller,
         reference: &str,
         freshness: Freshness,
-        body: impl FnOnce(&State, NodeId) -> Result<CommandBody, Failure>,
-    ) -> Result<NodeId, Failure> {
+        body: impl FnOnce(&State, NodeId) -> Result<CommandBody, ApiError>,
+    ) -> Result<NodeId, ApiError> {
         let reference: NodeReference = reference.parse()?;
         // Name resolution and ownership checks need the latest state.
         let freshness = match reference {
@@ -497,7 +497,7 @@ impl Api {
         };
         let decided = self.look(freshness, |state| {
             let is_free = caller.project.is_none();
-            let first = state.first_outcome(caller.command_id, caller.fingerprint);
+            let first = state.first_result(caller.command_id, caller.fingerprint);
             if let Some(first) = first.filter(|_| is_free) {
                 let node = match first?.subject {
                     Some(Subject::Node(node)) => node,
@@ -513,7 +513,7 @@ impl Api {
             let body = body(state, node)?;
             project::check_change(caller.project.as_deref(), state, node, &body)?;
             let body = body.for_project(caller.project.as_deref(), state.feature_level());
-            Ok::<_, Failure>((node, Some(body)))
+            Ok::<_, ApiError>((node, Some(body)))
         });
         let (node, body) = decided.await??;
         if let Some(body) = body {
@@ -523,7 +523,7 @@ impl Api {
     }
 
     /// The node after a command that this member has applied.
-    fn committed_node(&self, requester: &Requester, node: NodeId) -> Result<v1::Node, Failure> {
+    fn committed_node(&self, requester: &Requester, node: NodeId) -> Result<v1::Node, ApiError> {
         self.node_with_operation(requester, node, None)
     }
 
@@ -532,7 +532,7 @@ impl Api {
         requester: &Requester,
         node: NodeId,
         operation: Option<CommandId>,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let project = requester.who.project();
         self.ledger.look(|state| {
             let node = NodeReference::Id(node).find_for(project, state)?;
@@ -546,8 +546,8 @@ impl Api {
     }
 }
 
-fn known(state: &State, node: NodeId) -> Result<&Node, Failure> {
-    state.node(node).ok_or_else(|| Failure::not_found("node", &node.to_string()))
+fn known(state: &State, node: NodeId) -> Result<&Node, ApiError> {
+    state.node(node).ok_or_else(|| ApiError::not_found("node", &node.to_string()))
 }
 
 fn ports(addresses: &[String]) -> Result<Vec<(PortId, MacAddress)>, Invalid> {

@@ -10,7 +10,7 @@ use bessemer_domain::model::node::Verb;
 use bessemer_domain::model::operation::{Operation, OperationKind};
 use bessemer_domain::{FeatureLevel, Invalid, Revision, State};
 use bessemer_proto::{message, v1};
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 use bessemer_wire::operation::{STATES, state_of, to_proto};
 use futures::StreamExt;
 use futures::stream::try_unfold;
@@ -35,7 +35,7 @@ pub(super) fn find<'a>(
     project: Option<&str>,
     state: &'a State,
     id: &str,
-) -> Result<&'a Operation, Failure> {
+) -> Result<&'a Operation, ApiError> {
     let parsed = id.parse().map_err(|it| Invalid { field: "operation".to_owned(), ..it })?;
     let found = state.operations().get(parsed);
     // An automatic lease ends during the undeployment for which its lessee waits.
@@ -43,7 +43,7 @@ pub(super) fn find<'a>(
         project == Some(&it.lessee) && it.order.kind == OperationKind::Provision(Verb::Undeploy)
     };
     let found = found.filter(|it| project::sees_operation(project, state, it) || is_own_end(it));
-    found.ok_or_else(|| Failure::not_found("operation", id))
+    found.ok_or_else(|| ApiError::not_found("operation", id))
 }
 
 struct Filter {
@@ -53,7 +53,7 @@ struct Filter {
 }
 
 impl Filter {
-    fn try_new(who: &Who, state: &State, wanted: v1::OperationFilter) -> Result<Self, Failure> {
+    fn try_new(who: &Who, state: &State, wanted: v1::OperationFilter) -> Result<Self, ApiError> {
         if state.feature_level() < FeatureLevel::RECORDS_OPERATIONS {
             let reason = "are recorded once all members and conductors are upgraded";
             return Err(Invalid::new("operations", "", reason).into());
@@ -84,7 +84,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetOperationRequest,
-    ) -> Result<v1::Operation, Failure> {
+    ) -> Result<v1::Operation, ApiError> {
         let project = requester.who.project();
         let read = |state: &State| Ok(to_proto(state, find(project, state, &request.operation)?));
         self.look(Freshness::Latest, read).await?
@@ -94,7 +94,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ListOperationsRequest,
-    ) -> Result<v1::ListOperationsResponse, Failure> {
+    ) -> Result<v1::ListOperationsResponse, ApiError> {
         let last = page::after(&request.page_token)?;
         let end = Revision(last.map_or(u64::MAX, |key| key.as_u64_pair().1));
         let state = self.state(Freshness::Latest).await?;
@@ -123,7 +123,7 @@ impl Api {
         self: &Arc<Self>,
         requester: &Requester,
         request: v1::WatchOperationsRequest,
-    ) -> Result<ResponseStream<v1::WatchOperationsResponse>, Failure> {
+    ) -> Result<ResponseStream<v1::WatchOperationsResponse>, ApiError> {
         let state = self.state(Freshness::Latest).await?;
         let filter = Filter::try_new(&requester.who, &state, request.filter.unwrap_or_default())?;
         let is_known = request.after_revision <= state.tip().revision.0
@@ -170,7 +170,7 @@ impl Watcher {
     }
 
     /// Returns when there is something to send, or a keepalive is due.
-    async fn wait(&mut self) -> Result<(), Failure> {
+    async fn wait(&mut self) -> Result<(), ApiError> {
         let due = Instant::now() + KEEPALIVE;
         let mut tips = self.api.ledger.applied();
         while self.pending.is_empty() && Instant::now() < due {

@@ -6,7 +6,7 @@ use bessemer_domain::model::port::{Port, PortChange, PortSpec};
 use bessemer_domain::model::resource::{Edit, Spec};
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, json, port};
+use bessemer_wire::{ApiError, json, port};
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -39,9 +39,9 @@ fn message_for(project: Option<&str>, state: &State, port: &Port) -> Option<v1::
     Some(message)
 }
 
-fn read(project: Option<&str>, state: &State, reference: &str) -> Result<v1::Port, Failure> {
+fn read(project: Option<&str>, state: &State, reference: &str) -> Result<v1::Port, ApiError> {
     let message = message_for(project, state, find(state.ports(), reference)?);
-    message.ok_or_else(|| Failure::not_found(PortSpec::KIND, reference))
+    message.ok_or_else(|| ApiError::not_found(PortSpec::KIND, reference))
 }
 
 impl Api {
@@ -49,7 +49,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreatePortRequest,
-    ) -> Result<v1::Port, Failure> {
+    ) -> Result<v1::Port, ApiError> {
         let project = requester.who.project();
         let (caller, request) = requester.identify("create_port", request)?;
         let id = new_id(&request.id)?.into();
@@ -67,7 +67,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetPortRequest,
-    ) -> Result<v1::Port, Failure> {
+    ) -> Result<v1::Port, ApiError> {
         let look = |state: &State| read(requester.who.project(), state, &request.port);
         self.look(Freshness::unless_stale_ok(request.stale_ok), look).await?
     }
@@ -76,7 +76,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ListPortsRequest,
-    ) -> Result<v1::ListPortsResponse, Failure> {
+    ) -> Result<v1::ListPortsResponse, ApiError> {
         let project = requester.who.project();
         let after = page::after(&request.page_token)?.map(Into::into);
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
@@ -96,7 +96,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::UpdatePortRequest,
-    ) -> Result<v1::Port, Failure> {
+    ) -> Result<v1::Port, ApiError> {
         let project = requester.who.project();
         let (caller, request) = requester.identify("update_port", request)?;
         let changes = port::changes_from_proto(&request)?;
@@ -114,7 +114,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeletePortRequest,
-    ) -> Result<v1::DeletePortResponse, Failure> {
+    ) -> Result<v1::DeletePortResponse, ApiError> {
         let (caller, request) = requester.identify("delete_port", request)?;
         let delete =
             |state: &State| Ok(Edit::Delete { id: find(state.ports(), &request.port)?.id });

@@ -4,8 +4,8 @@
 use bessemer_domain::Rejection;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_proto::v1;
-use bessemer_wire::Failure;
 use bessemer_wire::python_agent::awaits_inventory;
+use bessemer_wire::{ApiError, Failure};
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::lookup::{conductor_address, digest};
@@ -32,7 +32,7 @@ impl Api {
         &self,
         machine: &v1::LookupRequest,
         inventory: v1::Inventory,
-    ) -> Result<(NodeId, String), Failure> {
+    ) -> Result<(NodeId, String), ApiError> {
         let (state, node) = self.node_of_machine(machine).await?;
         // For other work the agent's lookup follows, which a bound token would refuse.
         if !awaits_inventory(&node) {
@@ -53,16 +53,17 @@ impl Api {
     pub(crate) async fn relay_heartbeat(
         &self,
         heartbeat: v1::RelayHeartbeatRequest,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ApiError> {
         let id: NodeId = heartbeat.node_id.parse()?;
         let address = self.look(Freshness::Latest, |state| {
-            let node = state.node(id).ok_or_else(|| Failure::not_found("node", &id.to_string()))?;
+            let node =
+                state.node(id).ok_or_else(|| ApiError::not_found("node", &id.to_string()))?;
             if node
                 .agent
                 .as_ref()
                 .is_none_or(|agent| agent.token_digest != digest(&heartbeat.agent_token))
             {
-                return Err(Failure::SessionNotAdmitted { node: node.id.to_string() });
+                return Err(Failure::SessionNotAdmitted { node: node.id.to_string() }.into());
             }
             conductor_address(state, node)
         });
@@ -72,12 +73,13 @@ impl Api {
 }
 
 /// The agent's REST routes need no login, so their errors must not name a node.
-pub(crate) fn without_name(mut failure: Failure) -> Failure {
-    if let Failure::Rejected(
-        Rejection::AgentNotExpected { node, .. } | Rejection::AgentAlreadyBound { node },
-    ) = &mut failure
-    {
-        "of this machine".clone_into(node);
+pub(crate) fn without_name(error: ApiError) -> ApiError {
+    let node = "of this machine".to_owned();
+    match error.rejection() {
+        Some(&Rejection::AgentNotExpected { state, .. }) => {
+            Rejection::AgentNotExpected { node, state }.into()
+        }
+        Some(Rejection::AgentAlreadyBound { .. }) => Rejection::AgentAlreadyBound { node }.into(),
+        _ => error,
     }
-    failure
 }

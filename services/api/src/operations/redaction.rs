@@ -11,7 +11,7 @@ use bessemer_access::{Role, Who};
 use bessemer_domain::model::template::Template;
 use bessemer_proto::{FILE_DESCRIPTOR_SET, v1};
 use bessemer_wire::mask::{self, MASK};
-use bessemer_wire::{Failure, event, redact, template};
+use bessemer_wire::{ApiError, Failure, event, redact, template};
 use prost::Name;
 use prost_reflect::{DescriptorPool, DynamicMessage, ReflectMessage, Value};
 use serde_json::json;
@@ -57,7 +57,7 @@ impl Clearance {
     }
 
     /// A response of any RPC.
-    pub(crate) fn message<M: Name + Default>(self, message: M) -> Result<M, Failure> {
+    pub(crate) fn message<M: Name + Default>(self, message: M) -> Result<M, ApiError> {
         if !self.is_redacted() {
             return Ok(message);
         }
@@ -67,8 +67,9 @@ impl Clearance {
             redact_fields(&mut dynamic)?;
             dynamic.transcode_to().ok()
         });
-        redacted
-            .ok_or_else(|| Failure::Stored { what: format!("a {} cannot be redacted", M::NAME) })
+        redacted.ok_or_else(|| {
+            Failure::Stored { what: format!("a {} cannot be redacted", M::NAME) }.into()
+        })
     }
 
     /// The message of an error, if the caller must not see it as it is.
@@ -86,11 +87,11 @@ impl Clearance {
     }
 
     /// Events, whose records are opaque to [`Self::message`].
-    pub(crate) fn events(self, events: Vec<v1::Event>) -> Result<Vec<v1::Event>, Failure> {
+    pub(crate) fn events(self, events: Vec<v1::Event>) -> Result<Vec<v1::Event>, ApiError> {
         if matches!(self, Self::Records | Self::Audit) {
             return Ok(events);
         }
-        events.into_iter().map(event::masked).collect()
+        events.into_iter().map(|it| Ok(event::masked(it)?)).collect()
     }
 }
 

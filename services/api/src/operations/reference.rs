@@ -6,7 +6,7 @@ use std::str::FromStr;
 use bessemer_domain::model::ids::{NodeId, NodeName};
 use bessemer_domain::model::node::Node;
 use bessemer_domain::{Invalid, State};
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 
 /// A node's immutable id, or its current name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,13 +41,13 @@ impl fmt::Display for NodeReference {
 }
 
 impl NodeReference {
-    pub(crate) fn find<'a>(&self, state: &'a State) -> Result<&'a Node, Failure> {
+    pub(crate) fn find<'a>(&self, state: &'a State) -> Result<&'a Node, ApiError> {
         match self {
             Self::Id(id) => {
-                state.node(*id).ok_or_else(|| Failure::not_found("node", &id.to_string()))
+                state.node(*id).ok_or_else(|| ApiError::not_found("node", &id.to_string()))
             }
             Self::Name(name) => {
-                state.node_by_name(name).ok_or_else(|| Failure::not_found("node", name.as_str()))
+                state.node_by_name(name).ok_or_else(|| ApiError::not_found("node", name.as_str()))
             }
         }
     }
@@ -57,13 +57,13 @@ impl NodeReference {
         &self,
         project: Option<&str>,
         state: &'a State,
-    ) -> Result<&'a Node, Failure> {
+    ) -> Result<&'a Node, ApiError> {
         let found = self.find(state).ok().filter(|node| super::project::is_seen(project, node));
-        found.ok_or_else(|| Failure::not_found("node", &self.to_string()))
+        found.ok_or_else(|| ApiError::not_found("node", &self.to_string()))
     }
 
     /// The id, which needs no state when it was given.
-    pub(crate) fn id(&self, state: &State) -> Result<NodeId, Failure> {
+    pub(crate) fn id(&self, state: &State) -> Result<NodeId, ApiError> {
         match self {
             Self::Id(id) => Ok(*id),
             Self::Name(_) => Ok(self.find(state)?.id),

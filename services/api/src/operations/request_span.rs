@@ -7,7 +7,7 @@ use bessemer_domain::process::task::trace_id;
 use bessemer_domain::{Accepted, Command, State, Subject};
 use bessemer_runtime::telemetry;
 use bessemer_runtime::trace::{Finished, Trace};
-use bessemer_wire::{Failure, redact};
+use bessemer_wire::{ApiError, redact};
 use uuid::Uuid;
 
 pub(super) struct RequestSpan {
@@ -28,7 +28,7 @@ impl RequestSpan {
     }
 
     /// Exports the span: below the root of the plan that the command has started, or as a root.
-    pub(super) fn finish(self, state: &State, outcome: &Result<Accepted, Failure>) {
+    pub(super) fn finish(self, state: &State, outcome: &Result<Accepted, ApiError>) {
         let node = match outcome {
             Ok(Accepted { subject: Some(Subject::Node(id)), .. }) => state.node(*id),
             _ => None,

@@ -12,7 +12,7 @@ use bessemer_domain::model::rollout::{
 use bessemer_domain::queries::preview::preview_turn;
 use bessemer_domain::{CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, rollout};
+use bessemer_wire::{ApiError, rollout};
 
 use super::deployment::kept;
 use super::deployment::pipeline::{Checked, Pinned, Purpose};
@@ -29,7 +29,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateRolloutRequest,
-    ) -> Result<v1::Rollout, Failure> {
+    ) -> Result<v1::Rollout, ApiError> {
         let (caller, request) = requester.identify("plan_rollout", request)?;
         self.planned(requester, caller, &request).await
     }
@@ -38,7 +38,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateRolloutRequest,
-    ) -> Result<v1::OrderPreview, Failure> {
+    ) -> Result<v1::OrderPreview, ApiError> {
         let state = self.state(Freshness::Latest).await?;
         let RolloutRequest { spec, nodes, terms, .. } =
             self.asked(requester, &state, &request).await?;
@@ -56,7 +56,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateRolloutRequest,
-    ) -> Result<v1::Rollout, Failure> {
+    ) -> Result<v1::Rollout, ApiError> {
         let (caller, request) = requester.identify("create_rollout", request)?;
         let created = self.begin_rollout(requester, caller, &request).await?;
         let mut message = self.committed_rollout(created)?;
@@ -71,7 +71,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::GetRolloutRequest,
-    ) -> Result<v1::Rollout, Failure> {
+    ) -> Result<v1::Rollout, ApiError> {
         // Use a snapshot, so that converting thousands of nodes does not block commands.
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
         let found = find(&state, &request.rollout)?;
@@ -82,7 +82,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::ListRolloutsRequest,
-    ) -> Result<v1::ListRolloutsResponse, Failure> {
+    ) -> Result<v1::ListRolloutsResponse, ApiError> {
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
         let state = self.state(freshness).await?;
         let rollouts = newest_first(&state).into_iter().map(|it| rollout::to_proto(&state, it));
@@ -96,7 +96,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SteerRolloutRequest,
-    ) -> Result<v1::Rollout, Failure> {
+    ) -> Result<v1::Rollout, ApiError> {
         self.steer("pause_rollout", requester, request, RolloutVerb::Pause).await
     }
 
@@ -104,7 +104,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SteerRolloutRequest,
-    ) -> Result<v1::Rollout, Failure> {
+    ) -> Result<v1::Rollout, ApiError> {
         self.steer("resume_rollout", requester, request, RolloutVerb::Resume).await
     }
 
@@ -112,7 +112,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::SteerRolloutRequest,
-    ) -> Result<v1::Rollout, Failure> {
+    ) -> Result<v1::Rollout, ApiError> {
         self.steer("abort_rollout", requester, request, RolloutVerb::Abort).await
     }
 
@@ -120,7 +120,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ReportHealthRequest,
-    ) -> Result<v1::RolloutNode, Failure> {
+    ) -> Result<v1::RolloutNode, ApiError> {
         let (caller, request) = requester.identify("report_health", request)?;
         self.reported(caller, &request).await
     }
@@ -187,7 +187,7 @@ impl Api {
         requester: &Requester,
         caller: Caller,
         request: &v1::CreateRolloutRequest,
-    ) -> Result<v1::Rollout, Failure> {
+    ) -> Result<v1::Rollout, ApiError> {
         let state = self.state(Freshness::Latest).await?;
         let RolloutRequest { spec, nodes, image_bytes, terms } =
             self.asked(requester, &state, request).await?;
@@ -212,11 +212,11 @@ impl Api {
         requester: &Requester,
         caller: Caller,
         request: &v1::CreateRolloutRequest,
-    ) -> Result<RolloutId, Failure> {
+    ) -> Result<RolloutId, ApiError> {
         let new = RolloutId::new(new_id(&request.id)?);
         let state = self.state(Freshness::Latest).await?;
         // A retry has the first outcome, whatever its names mean by now.
-        let first = self.ledger.look(|it| it.first_outcome(caller.command_id, caller.fingerprint));
+        let first = self.ledger.look(|it| it.first_result(caller.command_id, caller.fingerprint));
         if let Some(Subject::Rollout(first)) = first.transpose()?.and_then(|it| it.subject) {
             return Ok(first);
         }
@@ -238,13 +238,13 @@ impl Api {
         requester: &Requester,
         state: &State,
         request: &v1::CreateRolloutRequest,
-    ) -> Result<RolloutRequest, Failure> {
+    ) -> Result<RolloutRequest, ApiError> {
         if request.nodes.len() > NODES_MAX {
             let reason = format!("are more than {NODES_MAX}");
             return Err(Invalid::new("nodes", &request.nodes.len().to_string(), reason).into());
         }
         let id = |reference: &String| reference.parse::<NodeReference>()?.id(state);
-        let nodes = request.nodes.iter().map(id).collect::<Result<Vec<_>, Failure>>()?;
+        let nodes = request.nodes.iter().map(id).collect::<Result<Vec<_>, ApiError>>()?;
         let given = request.spec.as_ref().and_then(|spec| spec.deployment.as_ref());
         let is_named = given.is_none_or(|given| !given.deploy_interface.is_empty());
         let interface = if is_named { None } else { interface_of(state, &nodes)? };
@@ -281,7 +281,7 @@ impl Api {
         spec: &RolloutSpec,
         nodes: &[NodeId],
         image: Option<&v1::Image>,
-    ) -> Result<(), Invalid> {
+    ) -> Result<(), ApiError> {
         let nodes = nodes.iter().filter_map(|id| state.node(*id));
         let mut checks = nodes.map(|node| self.require_ready(state, node, &spec.deployment, image));
         checks.clone().take(spec.limits.canary as usize).collect::<Result<(), _>>()?;
@@ -297,7 +297,7 @@ impl Api {
         requester: &Requester,
         request: v1::SteerRolloutRequest,
         verb: RolloutVerb,
-    ) -> Result<v1::Rollout, Failure> {
+    ) -> Result<v1::Rollout, ApiError> {
         let (caller, request) = requester.identify(operation, request)?;
         let look = |state: &State| find(state, &request.rollout).map(|found| found.id);
         let rollout = self.look(Freshness::Latest, look).await??;
@@ -309,7 +309,7 @@ impl Api {
         &self,
         caller: Caller,
         request: &v1::ReportHealthRequest,
-    ) -> Result<v1::RolloutNode, Failure> {
+    ) -> Result<v1::RolloutNode, ApiError> {
         let reference: NodeReference = request.node.parse()?;
         let failure = rollout::failure_from_proto(request)?;
         let look = |state: &State| {
@@ -325,30 +325,30 @@ impl Api {
                     && stages(state, found).any(|it| it.0 == node)
             };
             if caller.project.is_some() && !asks() {
-                return Err(Failure::not_found("rollout", &request.rollout));
+                return Err(ApiError::not_found("rollout", &request.rollout));
             }
             let rollout = found.id;
             let body = CommandBody::CallBack { rollout, node, failure };
             project::check_change(caller.project.as_deref(), state, node, &body)?;
-            Ok::<_, Failure>((rollout, node, body))
+            Ok::<_, ApiError>((rollout, node, body))
         };
         let (rollout, node, body) = self.look(Freshness::Latest, look).await??;
         self.submit(caller, body).await?;
         let state = self.ledger.state();
         let found = find(&state, &rollout.to_string())?;
         let stage = stages(&state, found).find(|(its, ..)| *its == node);
-        let stage = stage.ok_or_else(|| Failure::not_found("node", &request.node))?;
+        let stage = stage.ok_or_else(|| ApiError::not_found("node", &request.node))?;
         Ok(rollout::node_to_proto(&state, stage))
     }
 
-    fn committed_rollout(&self, id: RolloutId) -> Result<v1::Rollout, Failure> {
+    fn committed_rollout(&self, id: RolloutId) -> Result<v1::Rollout, ApiError> {
         let state = self.ledger.state();
         Ok(rollout::whole_to_proto(&state, find(&state, &id.to_string())?))
     }
 }
 
 /// The deploy interface that the nodes have; none when there is no node.
-fn interface_of(state: &State, nodes: &[NodeId]) -> Result<Option<DeployInterface>, Failure> {
+fn interface_of(state: &State, nodes: &[NodeId]) -> Result<Option<DeployInterface>, ApiError> {
     let known = nodes.iter().filter_map(|id| state.node(*id));
     let found: BTreeMap<_, _> = known
         .map(|node| Ok((node.spec.instance_deploy_interface()?.as_str(), node)))
@@ -374,7 +374,7 @@ pub(crate) fn newest_first(state: &State) -> Vec<&Rollout> {
 }
 
 /// A rollout by its id, or the newest one of that name.
-pub(crate) fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Rollout, Failure> {
+pub(crate) fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Rollout, ApiError> {
     let found = match reference.parse() {
         Ok(id) => state.rollout(id),
         Err(_) if reference.is_empty() => {
@@ -387,5 +387,5 @@ pub(crate) fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Rollout,
             newest_first(state).into_iter().find(is_meant)
         }
     };
-    found.ok_or_else(|| Failure::not_found("rollout", reference))
+    found.ok_or_else(|| ApiError::not_found("rollout", reference))
 }

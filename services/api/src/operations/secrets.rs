@@ -7,7 +7,7 @@ use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_secrets::KeyRing;
-use bessemer_wire::{Failure, mask};
+use bessemer_wire::{ApiError, mask};
 use futures::future::join_all;
 
 use crate::operations::api::{Api, Freshness};
@@ -20,7 +20,7 @@ impl Api {
         &self,
         requester: &Requester,
         _request: v1::RotateSecretsRequest,
-    ) -> Result<v1::RotateSecretsResponse, Failure> {
+    ) -> Result<v1::RotateSecretsResponse, ApiError> {
         let Some(path) = &self.config.secret_keys_file else {
             let reason = "is not set in this member's configuration, so nothing can be sealed";
             return Err(Invalid::new("secret_keys_file", "", reason).into());
@@ -63,7 +63,9 @@ impl Api {
                 for ((name, _), result) in rewrites.iter().zip(results) {
                     match result {
                         Ok(()) => *count += 1,
-                        Err(failure @ (Failure::Invalid(_) | Failure::Rejected(_))) => {
+                        Err(failure)
+                            if failure.invalid().is_some() || failure.rejection().is_some() =>
+                        {
                             response.errors.push(format!("{name}: {failure}"))
                         }
                         Err(failure) => return Err(failure),
@@ -79,7 +81,7 @@ impl Api {
         requester: &Requester,
         keys: &KeyRing,
         body: &CommandBody,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ApiError> {
         let mut sealed = body.clone();
         keys.seal(&mut sealed)?;
         if sealed != *body {

@@ -11,7 +11,7 @@ use bessemer_domain::{EventRecord, State};
 use bessemer_ledger::{Ledger, StoredEvent};
 use bessemer_proto::v1;
 use bessemer_proto::v1::ShareUpdate;
-use bessemer_wire::Failure;
+use bessemer_wire::{ApiError, Failure};
 use futures::StreamExt;
 use futures::stream::{iter, select};
 use tokio::sync::{mpsc, oneshot};
@@ -54,7 +54,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::FollowShareRequest,
-    ) -> Result<ResponseStream<ShareUpdate>, Failure> {
+    ) -> Result<ResponseStream<ShareUpdate>, ApiError> {
         let follower = Follower {
             conductor: ConductorId::try_new(&request.conductor_id)?,
             publishes: request.publishes,
@@ -77,7 +77,7 @@ impl Api {
         let updates =
             iter(share).chain(iter([end])).chain(ReceiverStream::new(changes).flat_map(iter));
         // The conductor reconnects when the router has dropped it.
-        let updates = updates.map(Ok).chain(iter([Err(Failure::Stopping)]));
+        let updates = updates.map(Ok).chain(iter([Err(Failure::Stopping.into())]));
         Ok(self.until_stopped(select(updates, self.keepalives(ShareUpdate::default()))))
     }
 
@@ -85,7 +85,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::FindNodeRequest,
-    ) -> Result<v1::FindNodeResponse, Failure> {
+    ) -> Result<v1::FindNodeResponse, ApiError> {
         let id = Some(&request.node_id)
             .filter(|id| !id.is_empty())
             .map(|id| id.parse::<NodeId>())

@@ -2,10 +2,10 @@
 
 use bessemer_proto::v1;
 use bessemer_proto::v1::image_upload_service_client::ImageUploadServiceClient;
+use bessemer_wire::ApiError;
 
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
-use crate::upstream::RelayError;
 
 macro_rules! relay {
     ($api:ident.$method:ident($request:ident)) => {
@@ -22,7 +22,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::FindLocalImageRequest,
-    ) -> Result<v1::FindLocalImageResponse, RelayError> {
+    ) -> Result<v1::FindLocalImageResponse, ApiError> {
         let responses = relay!(self.find_local_image(request)).all()?;
         Ok(v1::FindLocalImageResponse { is_readable: responses.iter().all(|it| it.is_readable) })
     }
@@ -32,7 +32,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::BeginUploadRequest,
-    ) -> Result<v1::BeginUploadResponse, RelayError> {
+    ) -> Result<v1::BeginUploadResponse, ApiError> {
         let responses = relay!(self.begin_upload(request)).any()?;
         Ok(responses.into_iter().min_by_key(|it| it.offset_bytes).unwrap_or_default())
     }
@@ -41,7 +41,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::UploadPieceRequest,
-    ) -> Result<v1::UploadImageResponse, RelayError> {
+    ) -> Result<v1::UploadImageResponse, ApiError> {
         Ok(relay!(self.upload_piece(request)).any()?.pop().unwrap_or_default())
     }
 
@@ -50,7 +50,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::UploadImageRequest,
-    ) -> Result<v1::UploadImageResponse, RelayError> {
+    ) -> Result<v1::UploadImageResponse, ApiError> {
         Ok(relay!(self.upload_image(request)).all()?.pop().unwrap_or_default())
     }
 
@@ -58,7 +58,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::EndUploadRequest,
-    ) -> Result<v1::EndUploadResponse, RelayError> {
+    ) -> Result<v1::EndUploadResponse, ApiError> {
         Ok(relay!(self.end_upload(request)).all()?.pop().unwrap_or_default())
     }
 }

@@ -2,7 +2,7 @@
 
 use bessemer_domain::{FeatureLevel, State};
 use bessemer_proto::v1;
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 use futures::future::join_all;
 
 use crate::operations::api::Api;
@@ -14,7 +14,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::GetVersionsRequest,
-    ) -> Result<v1::Versions, Failure> {
+    ) -> Result<v1::Versions, ApiError> {
         Ok(self.versions().await)
     }
 
@@ -45,7 +45,7 @@ impl Api {
         process.name = name;
         match version::read(&self.transport, &url).await {
             Ok(version) => process.version = version,
-            Err(error) => process.error = format!("cannot reach {url}: {}", error.message()),
+            Err(error) => process.error = format!("cannot reach {url}: {error}"),
         }
         process
     }

@@ -3,12 +3,11 @@
 use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
 use axum::response::Response;
-use bessemer_domain::Rejection;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{Node, Step};
 use bessemer_domain::queries::disks::for_python_agent;
 use bessemer_proto::v1;
-use bessemer_wire::Failure;
+use bessemer_wire::ErrorCode;
 use bessemer_wire::python_agent::node_json;
 use serde_json::{Value, json};
 
@@ -48,7 +47,7 @@ pub(super) async fn lookup(
     let found = rest.api.lookup(&asked.requester(), machine).await;
     // An agent without root device hints repeats its lookup before it writes, without its token,
     // and retries a refused one for ten minutes.
-    if let Err(Failure::Rejected(Rejection::AgentAlreadyBound { .. })) = found
+    if found.as_ref().is_err_and(|it| it.is(ErrorCode::AgentAlreadyBound))
         && let Some(node) = named.filter(|node| is_writing_image(&rest, *node))
     {
         return Ok(answer::ok(&welcome(&rest, node, MASKED_TOKEN)));

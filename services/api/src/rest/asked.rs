@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use bessemer_access::Who;
 use bessemer_domain::{Accepted, State};
 use bessemer_runtime::trace::{self, Trace};
-use bessemer_wire::{ErrorCode, Failure};
+use bessemer_wire::{ApiError, ErrorCode};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
@@ -116,8 +116,8 @@ impl RequestContext {
         part: &str,
     ) -> Result<Option<Accepted>, Fault> {
         let caller = self.caller(body, part)?;
-        let first = state.first_outcome(caller.command_id, caller.fingerprint);
-        Ok(first.transpose().map_err(Failure::from)?)
+        let first = state.first_result(caller.command_id, caller.fingerprint);
+        Ok(first.transpose().map_err(ApiError::from)?)
     }
 
     /// The version that the node must still have; 0 for any.

@@ -17,7 +17,7 @@ use bessemer_access::{Identity, Role, Who};
 use bessemer_domain::model::portgroup::PortgroupSpec;
 use bessemer_domain::model::resource::Spec;
 use bessemer_runtime::tls::Peer;
-use bessemer_wire::Failure;
+use bessemer_wire::{ApiError, Failure};
 use serde::{Deserialize, Serialize};
 
 use super::Rest;
@@ -230,7 +230,7 @@ async fn check_nodes(rest: &Rest, project: &str, parts: &mut Parts) -> Result<()
         let is_theirs =
             |state: &_| node.find(state).is_ok_and(|found| is_seen(Some(project), found));
         if !rest.api.look(Freshness::Latest, is_theirs).await? {
-            return Err(Failure::not_found("node", &node.to_string()).into());
+            return Err(ApiError::not_found("node", &node.to_string()).into());
         }
     }
     for (_, group) in named.iter().filter(|(name, _)| name == "portgroup") {
@@ -241,7 +241,7 @@ async fn check_nodes(rest: &Rest, project: &str, parts: &mut Parts) -> Result<()
                 .is_some_and(|it| is_seen(Some(project), it))
         };
         if !rest.api.look(Freshness::Latest, is_theirs).await? {
-            return Err(Failure::not_found(PortgroupSpec::KIND, group).into());
+            return Err(ApiError::not_found(PortgroupSpec::KIND, group).into());
         }
     }
     Ok(())

@@ -9,7 +9,7 @@ use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::resource::{Edit, Resource as StoredResource, Spec};
 use bessemer_domain::{CommandBody, State};
-use bessemer_wire::{ErrorCode, Failure};
+use bessemer_wire::{ApiError, ErrorCode};
 use uuid::Uuid;
 
 use super::asked::RequestContext;
@@ -82,7 +82,7 @@ pub(super) trait Collection: Sized + 'static {
     ) -> Result<Self::Spec, Fault>;
 
     /// Finds the item that a path references.
-    fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Item<Self>, Failure> {
+    fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Item<Self>, ApiError> {
         find((Self::KIND.all)(state), reference)
     }
 
@@ -136,10 +136,10 @@ fn find_seen<'a, C: Collection>(
     asked: &RequestContext,
     state: &'a State,
     reference: &str,
-) -> Result<&'a Item<C>, Failure> {
+) -> Result<&'a Item<C>, ApiError> {
     let item =
         Some(C::find(state, reference)?).filter(|it| is_seen_with_node::<C>(asked, state, it));
-    item.ok_or_else(|| Failure::not_found(C::Spec::KIND, reference))
+    item.ok_or_else(|| ApiError::not_found(C::Spec::KIND, reference))
 }
 
 fn check_version<C: Collection>(asked: &RequestContext) -> Result<(), Fault> {
@@ -164,8 +164,8 @@ fn check_path<C: Collection>(asked: &RequestContext, reference: &str) -> Result<
 }
 
 /// Ironic's clients recognize a duplicate by these words.
-fn refused<C: Collection>(failure: Failure) -> Fault {
-    let is_duplicate = failure.code() == ErrorCode::AlreadyExists;
+fn refused<C: Collection>(failure: ApiError) -> Fault {
+    let is_duplicate = failure.is(ErrorCode::AlreadyExists);
     let fault = Fault::from(failure);
     if is_duplicate {
         fault.after(&format!("A {} like this already exists", C::Spec::KIND))

@@ -1,16 +1,17 @@
 //! Error responses, in the two formats that Ironic's clients parse.
 //!
 //! Both are double-encoded: `error_message` is a string that holds JSON. As an extension, `reason`
-//! is the stable reason of the gRPC API.
+//! and `cause` are those of the gRPC API.
 
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bessemer_domain::{Invalid, Rejection};
+use bessemer_domain::{Cause, Invalid, Rejection, Remedy};
 use bessemer_runtime::text::mark_empty;
-use bessemer_wire::{ErrorCode, Failure};
+use bessemer_wire::{ApiError, ErrorCode, Failure};
 use serde_json::json;
 
+use super::remedies::as_request;
 use crate::operations::instance_info::Malformed;
 use bessemer_domain::queries::access;
 
@@ -20,6 +21,8 @@ pub(super) struct Fault {
     status: StatusCode,
     reason: String,
     message: String,
+    cause: Option<Cause>,
+    remedy: Option<Remedy>,
     /// Rejected before reaching a resource, for which Ironic uses another format.
     before_resource: bool,
     retry_after_seconds: Option<u64>,
@@ -29,7 +32,15 @@ impl Fault {
     pub(super) fn new(status: StatusCode, reason: &str, message: impl Into<String>) -> Self {
         let message = message.into();
         let reason = reason.to_owned();
-        Self { status, reason, message, before_resource: false, retry_after_seconds: None }
+        Self {
+            status,
+            reason,
+            message,
+            cause: None,
+            remedy: None,
+            before_resource: false,
+            retry_after_seconds: None,
+        }
     }
 
     pub(super) fn bad_request(message: impl Into<String>) -> Self {
@@ -105,21 +116,29 @@ impl Fault {
     }
 }
 
-impl From<Failure> for Fault {
-    fn from(failure: Failure) -> Self {
-        let (code, message) = (failure.code(), failure.to_string());
-        let message = match failure.field() {
-            Some(field) => message.replacen(&field, &ironic_field(&field), 1),
-            None => message,
+impl From<ApiError> for Fault {
+    fn from(error: ApiError) -> Self {
+        let message = match error.failure().and_then(Failure::field) {
+            Some(field) => error.to_string().replacen(&field, &ironic_field(&field), 1),
+            None => error.to_string(),
+        };
+        let status = match error.failure() {
+            _ if is_conflict(&error) => StatusCode::CONFLICT,
+            Some(failure) => http_status(failure.code()),
+            None => StatusCode::from_u16(error.http_status()).unwrap_or(StatusCode::BAD_GATEWAY),
         };
         Self {
-            retry_after_seconds: failure.retry_after_seconds(),
-            ..Self::new(
-                if is_conflict(&failure) { StatusCode::CONFLICT } else { http_status(code) },
-                code.reason(),
-                message,
-            )
+            cause: error.cause(),
+            remedy: error.remedy(),
+            retry_after_seconds: error.failure().and_then(Failure::retry_after_seconds),
+            ..Self::new(status, &error.reason(), message)
         }
+    }
+}
+
+impl From<Failure> for Fault {
+    fn from(failure: Failure) -> Self {
+        ApiError::from(failure).into()
     }
 }
 
@@ -131,22 +150,22 @@ impl From<Malformed> for Fault {
 
 impl From<access::Refusal> for Fault {
     fn from(refusal: access::Refusal) -> Self {
-        Failure::from(refusal).into()
+        ApiError::from(refusal).into()
     }
 }
 
 impl From<Invalid> for Fault {
     fn from(invalid: Invalid) -> Self {
-        Failure::from(invalid).into()
+        ApiError::from(invalid).into()
     }
 }
 
 /// Whether Ironic answers 409 to a value that is valid in itself.
-fn is_conflict(failure: &Failure) -> bool {
-    let Failure::Rejected(Rejection::Invalid(invalid)) = failure else { return false };
+fn is_conflict(error: &ApiError) -> bool {
+    let Some(Rejection::Invalid(invalid)) = error.rejection() else { return false };
     ["spec.protected", "spec.retired", "spec.physical_network", "spec.disable_power_off"]
         .contains(&invalid.field.as_str())
-        || invalid.is_allocated_node()
+        || error.cause() == Some(Cause::NodeAllocated)
 }
 
 /// Ironic's codes.
@@ -232,7 +251,7 @@ fn ironic_field(field: &str) -> String {
 
 impl IntoResponse for Fault {
     fn into_response(self) -> Response {
-        let fault = if self.before_resource {
+        let mut fault = if self.before_resource {
             json!({
                 "code": self.status.as_u16(),
                 "title": self.status.canonical_reason(),
@@ -241,13 +260,17 @@ impl IntoResponse for Fault {
             })
         } else {
             let code = if self.status.is_server_error() { "Server" } else { "Client" };
+            let request = self.remedy.and_then(as_request).map(|it| format!(" (by REST: {it})"));
             json!({
                 "faultcode": code,
-                "faultstring": super::remedies::for_rest(&mark_empty(&self.message)),
+                "faultstring": mark_empty(&self.message) + &request.unwrap_or_default(),
                 "debuginfo": null,
                 "reason": self.reason,
             })
         };
+        if let Some(cause) = self.cause {
+            fault["cause"] = cause.as_str().into();
+        }
         let body = json!({ "error_message": fault.to_string() }).to_string();
         let json = HeaderValue::from_static("application/json");
         let mut response = (self.status, [(CONTENT_TYPE, json)], body).into_response();
@@ -291,15 +314,15 @@ mod tests {
     #[test]
     fn maps_rejections_to_ironic_status_codes() {
         let conflict = Rejection::VersionConflict { node: "n".to_owned(), expected: 1, current: 2 };
-        let fault = Fault::from(Failure::from(conflict));
+        let fault = Fault::from(ApiError::from(conflict));
         assert_eq!(fault.status(), StatusCode::PRECONDITION_FAILED);
         let (node, reason, verb) = ("n".to_owned(), "old".to_owned(), "provide".to_owned());
         let retired = Rejection::Retired { node, reason, verb };
-        assert_eq!(Fault::from(Failure::from(retired)).status(), StatusCode::BAD_REQUEST);
+        assert_eq!(Fault::from(ApiError::from(retired)).status(), StatusCode::BAD_REQUEST);
         let (node, reason, verb) = ("n".to_owned(), "db".to_owned(), "undeploy".to_owned());
         let protected = Rejection::Protected { node, reason, verb };
-        assert_eq!(Fault::from(Failure::from(protected)).status(), StatusCode::FORBIDDEN);
-        let fault = Fault::from(Failure::not_found("node", "n"));
+        assert_eq!(Fault::from(ApiError::from(protected)).status(), StatusCode::FORBIDDEN);
+        let fault = Fault::from(ApiError::not_found("node", "n"));
         assert_eq!(fault.status(), StatusCode::NOT_FOUND);
         assert_eq!(fault.message(), "no node `n`");
     }

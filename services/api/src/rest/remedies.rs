@@ -1,29 +1,27 @@
-//! Adds the REST request to errors whose remedy is a command of the command line.
+//! Words each remedy as a request of Ironic's API.
 
-/// A part of a message, and the same remedy for a REST client.
-const REMEDIES: [(&str, &str); 9] = [
-    (
-        "accept-machine",
-        "POST /v1/nodes/NODE/vendor_passthru?method=accept_machine, with {\"force\": true} for --force",
-    ),
-    ("skip_boot_check", "PATCH /v1/nodes/NODE to add /properties/skip_boot_check"),
-    ("boot_seconds", "PATCH /v1/nodes/NODE to add /driver_info/boot_seconds"),
-    ("`bessemer node firmware", "GET /v1/nodes/NODE/firmware or /v1/nodes/NODE/bios"),
-    ("`bessemer node power", "PUT /v1/nodes/NODE/states/power"),
-    ("`bessemer node vif attach", "POST /v1/nodes/NODE/vifs"),
-    ("`bessemer port create", "POST /v1/ports"),
-    ("`bessemer port set", "PATCH /v1/ports/PORT"),
-    // Ironic's API has no counterpart to the site's settings, or to holds after a restore.
-    ("`bessemer cluster", "not available; ask an operator of the site"),
-];
+use bessemer_domain::Remedy;
 
-pub(super) fn for_rest(message: &str) -> String {
-    let found = REMEDIES.iter().filter(|(part, _)| message.contains(part));
-    let requests: Vec<_> = found.map(|(_, request)| *request).collect();
-    if requests.is_empty() {
-        return message.to_owned();
-    }
-    format!("{message} (by REST: {})", requests.join("; "))
+pub(super) const fn as_request(remedy: Remedy) -> Option<&'static str> {
+    Some(match remedy {
+        Remedy::ReadAgain => "GET the resource again",
+        Remedy::PreviewAgain => "not available; previews need gRPC",
+        Remedy::ReleaseHold => "not available; ask an operator of the site",
+        Remedy::TakeOver => "PATCH /v1/nodes/NODE to set /driver_info/observe_only to false",
+        Remedy::AcceptMachine => "POST /v1/nodes/NODE/vendor_passthru?method=accept_machine",
+        Remedy::TakeMachine => {
+            "POST /v1/nodes/NODE/vendor_passthru?method=accept_machine with {\"force\": true}"
+        }
+        Remedy::Unprotect => "PATCH /v1/nodes/NODE to set /protected to false",
+        Remedy::Unretire => "PATCH /v1/nodes/NODE to set /retired to false",
+        Remedy::EndMaintenance => "DELETE /v1/nodes/NODE/maintenance",
+        Remedy::ChooseImage => "PATCH /v1/nodes/NODE to set /instance_info/image_source",
+        Remedy::SkipBootCheck => "PATCH /v1/nodes/NODE to add /properties/skip_boot_check",
+        Remedy::OmitBootWait => "not available; only gRPC waits for a boot",
+        Remedy::ConfigureNetwork => "PATCH /v1/ports/PORT, or POST /v1/nodes/NODE/vifs",
+        Remedy::CheckServices => "retry, or ask an operator of the site",
+        _ => return None,
+    })
 }
 
 #[cfg(test)]
@@ -31,9 +29,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn command_is_followed_by_its_request() {
-        let shown = for_rest("add one with `bessemer port create`");
-        assert_eq!(shown, "add one with `bessemer port create` (by REST: POST /v1/ports)");
-        assert_eq!(for_rest("the disk is full"), "the disk is full");
+    fn every_remedy_is_worded() {
+        for remedy in Remedy::ALL {
+            assert!(as_request(*remedy).is_some(), "{remedy:?}");
+        }
     }
 }

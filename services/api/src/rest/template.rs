@@ -6,7 +6,7 @@ use bessemer_domain::model::node::Trait;
 use bessemer_domain::model::template::{Template, TemplateKind, TemplateSpec};
 use bessemer_domain::{FeatureLevel, Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, mask, template};
+use bessemer_wire::{ApiError, mask, template};
 use serde_json::{Value, json};
 
 use super::collection::{Collection, Test};
@@ -179,12 +179,12 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
         Ok(template::spec_from_proto(Some(&spec))?)
     }
 
-    fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Template, Failure> {
+    fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Template, ApiError> {
         let found = find(state, reference, Self::PURPOSE.as_str())?;
         let is_meant = found.spec.kind == Self::PURPOSE;
         is_meant
             .then_some(found)
-            .ok_or_else(|| Failure::not_found(Self::PURPOSE.as_str(), reference))
+            .ok_or_else(|| ApiError::not_found(Self::PURPOSE.as_str(), reference))
     }
 
     fn test(_query: &mut Query, _state: &State) -> Result<Test<Self>, Fault> {

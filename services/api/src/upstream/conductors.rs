@@ -17,14 +17,14 @@ use bessemer_proto::v1::{
 };
 use bessemer_runtime::chain;
 use bessemer_runtime::tls::Transport;
-use bessemer_wire::Failure;
+use bessemer_wire::{ApiError, Failure};
 use futures::{Stream, StreamExt, TryStreamExt};
 use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use tonic_types::StatusExt;
 
-use super::{RelayError, Relayed};
+use super::Relayed;
 
 /// Clients try another member after five seconds.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -61,24 +61,24 @@ where
     Ok(timeout(limit, call).await.map_err(late)??.into_inner())
 }
 
-fn unreachable(status: &Status, address: &str) -> Failure {
+fn unreachable(status: &Status, address: &str) -> ApiError {
     let reason =
         if status.message().is_empty() { status.code().description() } else { status.message() };
-    Failure::ConductorUnreachable { address: address.to_owned(), reason: reason.to_owned() }
+    Failure::ConductorUnreachable { address: address.to_owned(), reason: reason.to_owned() }.into()
 }
 
 pub(crate) async fn open_console(
     transport: &Transport,
     address: String,
     requests: impl Stream<Item = ConsoleRequest> + Send + 'static,
-) -> Result<Relayed<ConsoleResponse>, RelayError> {
+) -> Result<Relayed<ConsoleResponse>, ApiError> {
     let open = |channel| async move {
         ConductorConsoleServiceClient::new(channel).open_console(requests).await
     };
     let opened = call(transport, &address, TIMEOUT, open).await;
     // A conductor's own errors have a reason; the others come from the connection.
     let explain = move |status: Status| match status.get_details_error_info() {
-        Some(_) => RelayError(status),
+        Some(_) => ApiError::from(status),
         None => unreachable(&status, &address).into(),
     };
     Ok(opened.map_err(&explain)?.map_err(explain).boxed())
@@ -88,7 +88,7 @@ pub(crate) async fn relay_heartbeat(
     transport: &Transport,
     address: &str,
     heartbeat: RelayHeartbeatRequest,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     let relay = |channel| async move {
         PythonAgentRelayServiceClient::new(channel).relay_heartbeat(heartbeat).await
     };
@@ -105,7 +105,7 @@ pub(crate) async fn relay_inventory(
     transport: &Transport,
     address: &str,
     inventory: RelayInventoryRequest,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     let relay = |channel| async move {
         PythonAgentRelayServiceClient::new(channel).relay_inventory(inventory).await
     };
@@ -119,7 +119,7 @@ pub(crate) async fn health(
     transport: &Transport,
     address: &str,
     request: GetNodeHealthRequest,
-) -> Result<NodeHealth, Failure> {
+) -> Result<NodeHealth, ApiError> {
     let relay =
         |channel| async move { ConductorBmcServiceClient::new(channel).get_health(request).await };
     call(transport, address, TIMEOUT, relay).await.map_err(|status| unreachable(&status, address))
@@ -142,7 +142,7 @@ pub(crate) async fn read_logs(
     transport: &Transport,
     address: &str,
     request: ReadLogsRequest,
-) -> Result<ReadLogsResponse, Failure> {
+) -> Result<ReadLogsResponse, ApiError> {
     let relay = |channel| async move {
         let client = ConductorLogServiceClient::new(channel);
         client.max_decoding_message_size(LOG_BYTES_MAX).read_logs(request).await
@@ -157,7 +157,7 @@ pub(crate) async fn call_vendor_method(
     transport: &Transport,
     address: &str,
     request: CallVendorMethodRequest,
-) -> Result<String, Failure> {
+) -> Result<String, ApiError> {
     let method = request.method.clone();
     let relay = |channel| async move {
         ConductorBmcServiceClient::new(channel).call_vendor_method(request).await
@@ -175,7 +175,7 @@ pub(crate) async fn probe(
     transport: &Transport,
     address: &str,
     request: ProbeBmcRequest,
-) -> Result<ProbeBmcResponse, Failure> {
+) -> Result<ProbeBmcResponse, ApiError> {
     let relay =
         |channel| async move { ConductorBmcServiceClient::new(channel).probe(request).await };
     call(transport, address, PROBE_TIMEOUT, relay).await.or_else(|status| match status.code() {
@@ -184,7 +184,8 @@ pub(crate) async fn probe(
         }
         Code::Unimplemented | Code::PermissionDenied => Err(Failure::NotYetSupported {
             message: format!("the conductor at {address} cannot probe BMCs; upgrade it"),
-        }),
+        }
+        .into()),
         Code::DeadlineExceeded => {
             let mut response = ProbeBmcResponse::default();
             response.error = format!("reading the BMC took more than {PROBE_TIMEOUT:?}");
@@ -199,7 +200,7 @@ pub(crate) async fn identify(
     transport: &Transport,
     address: &str,
     node: &Node,
-) -> Result<SystemIdentity, Failure> {
+) -> Result<SystemIdentity, ApiError> {
     let mut request = IdentifyRequest::default();
     request.node_id = node.id.to_string();
     let relay =
@@ -219,7 +220,7 @@ pub(crate) async fn describe_vif(
     transport: &Transport,
     address: &str,
     request: DescribeVifRequest,
-) -> Result<DescribeVifResponse, Failure> {
+) -> Result<DescribeVifResponse, ApiError> {
     let vif = request.vif.clone();
     let relay = |channel| async move {
         ConductorBmcServiceClient::new(channel).describe_vif(request).await

@@ -7,12 +7,13 @@ use bessemer_proto::v1::cluster_service_client::ClusterServiceClient;
 use bessemer_proto::v1::{ClusterStatus, GetClockRequest, GetStatusRequest};
 use bessemer_runtime::clock::Reading;
 use bessemer_runtime::tls::Transport;
+use bessemer_wire::ApiError;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::{RelayError, within};
+use super::within;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -20,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) async fn status(
     transport: &Transport,
     address: &str,
-) -> Result<Option<ClusterStatus>, RelayError> {
+) -> Result<Option<ClusterStatus>, ApiError> {
     let mut client = client(transport, address)?;
     match within(TIMEOUT, client.get_peer_status(GetStatusRequest {})).await {
         Err(error) if is_too_old(&error) => Ok(None),

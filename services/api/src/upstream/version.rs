@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use bessemer_proto::VERSION_METADATA;
 use bessemer_runtime::tls::Transport;
+use bessemer_wire::ApiError;
 use tonic::Status;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
-
-use super::RelayError;
 
 /// Short enough that a hung process does not make the client fail over to another member.
 const TIMEOUT: Duration = Duration::from_millis(1500);
@@ -16,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 /// The only version that does not send [`VERSION_METADATA`].
 const UNREPORTED: &str = "0.1.0";
 
-pub(crate) async fn read(transport: &Transport, url: &str) -> Result<String, RelayError> {
+pub(crate) async fn read(transport: &Transport, url: &str) -> Result<String, ApiError> {
     let check = async {
         let endpoint = transport.endpoint(url).map_err(|it| Status::unavailable(it.to_string()))?;
         HealthClient::new(transport.channel(&endpoint)).check(HealthCheckRequest::default()).await

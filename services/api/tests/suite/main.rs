@@ -17,6 +17,7 @@ mod members;
 mod metrics;
 mod node_watch;
 mod nodes;
+mod orders;
 mod portgroups;
 mod rest;
 mod restart;

@@ -35,7 +35,7 @@ pub(crate) enum BmcError {
     #[error("{0}")]
     WrongNetwork(String),
     #[error(transparent)]
-    ObserveOnly(bessemer_domain::Invalid),
+    ObserveOnly(bessemer_domain::Refused),
     #[error("the BMC is writing firmware: {0}")]
     Flashing(String),
     #[error("the BMC reports the machine as off, but its agent still answers")]

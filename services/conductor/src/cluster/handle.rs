@@ -63,7 +63,7 @@ impl Cluster {
     }
 
     /// Fails for a node with `observe_only`. Every change to a BMC or a switch passes this check.
-    pub(crate) fn check_controlled(&self, node: NodeId) -> Result<(), bessemer_domain::Invalid> {
+    pub(crate) fn check_controlled(&self, node: NodeId) -> Result<(), bessemer_domain::Refused> {
         self.replica.look(|state| state.node(node).map_or(Ok(()), |it| state.check_controlled(it)))
     }
 

@@ -33,7 +33,9 @@ impl From<BmcError> for AttemptError {
                 Self::Brief(Failure::new(Reason::MachineChanged, message))
             }
             BmcError::WrongNetwork(message) => Failure::new(Reason::NetworkFailed, message).into(),
-            BmcError::ObserveOnly(invalid) => Failure::from(invalid).into(),
+            BmcError::ObserveOnly(refused) => {
+                Failure::new(Reason::InvalidNode, refused.to_string()).into()
+            }
             BmcError::Duplicate(message) => Failure::new(Reason::BmcShared, message).into(),
             BmcError::MachineChanged(message) | BmcError::Unidentified(message) => {
                 Failure::new(Reason::MachineChanged, message).into()

@@ -9,7 +9,7 @@ use crate::machine::{Event, State, Subject};
 use crate::model::ids::PortId;
 use crate::model::node::{Fault, Likeness, Node, NodeSpec, SystemIdentity, likeness};
 use crate::model::port::{LinkKey, MacAddress, PortSpec};
-use crate::model::{FeatureLevel, Invalid, Rejection};
+use crate::model::{Cause, Details, FeatureLevel, Invalid, Refused, Rejection};
 
 pub(super) fn decide(
     state: &State,
@@ -25,7 +25,8 @@ pub(super) fn decide(
              addresses. If the board was moved here, use --force",
             other.label()
         );
-        return Err(Invalid::new("node", &node.label(), reason).into());
+        let details = Details::from(Cause::MachineTaken).with("holder", other.label());
+        return Err(Refused::of_node(&node.label(), details, reason));
     }
     let mut events = vec![Event::MachineAccepted { identity: identity.clone() }];
     if state.compare_identity(&node.machine.identity, identity) != Likeness::Same {

@@ -22,11 +22,12 @@ pub(super) fn bind(
         return Err(Rejection::AgentNotExpected {
             node: node.label(),
             state: node.provision.state,
-        });
+        }
+        .into());
     }
     match &node.agent {
         Some(agent) if held_digest != Some(agent.token_digest.as_str()) => {
-            Err(Rejection::AgentAlreadyBound { node: node.label() })
+            Err(Rejection::AgentAlreadyBound { node: node.label() }.into())
         }
         Some(_) | None => Ok(vec![(
             Subject::Node(node.id),

@@ -11,7 +11,7 @@ pub(super) fn initialise(
     feature_level: FeatureLevel,
 ) -> Decision {
     if state.cluster_id.is_some() {
-        return Err(Rejection::AlreadyInitialised { revision: state.tip.revision });
+        return Err(Rejection::AlreadyInitialised { revision: state.tip.revision }.into());
     }
     Ok(vec![(Subject::Cluster, Event::ClusterInitialised { cluster_id, feature_level })])
 }

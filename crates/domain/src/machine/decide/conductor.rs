@@ -103,7 +103,9 @@ pub(super) fn claim(
 ) -> Decision {
     check_owner(state, node, id, incarnation)?;
     if let Some(holder) = state.claimant(node).filter(|holder| *holder != id) {
-        return Err(Rejection::StillClaimed { conductor: id.clone(), holder: holder.clone() });
+        return Err(
+            Rejection::StillClaimed { conductor: id.clone(), holder: holder.clone() }.into()
+        );
     }
     let held = node.claim.as_ref().is_some_and(|claim| claim.is_held_by(id, incarnation));
     if held {

@@ -17,7 +17,8 @@ pub(super) fn report(
         return Err(Rejection::AgentNotExpected {
             node: node.label(),
             state: node.provision.state,
-        });
+        }
+        .into());
     }
     let mut events = Vec::new();
     match &node.agent {
@@ -25,7 +26,7 @@ pub(super) fn report(
         None if status == InstallerStatus::Fetched => {
             events.push(Event::AgentBound { token_digest: token_digest.to_owned() });
         }
-        Some(_) | None => return Err(Rejection::AgentAlreadyBound { node: node.label() }),
+        Some(_) | None => return Err(Rejection::AgentAlreadyBound { node: node.label() }.into()),
     }
     let reported = node.deployment.as_deref().and_then(Deployment::installer_status);
     if reported.is_none_or(|reported| reported < status) {

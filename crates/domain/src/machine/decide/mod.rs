@@ -46,8 +46,8 @@ mod volume;
 
 use self::decision::Decision;
 use crate::machine::{Command, State};
-use crate::model::FeatureLevel;
 use crate::model::order::Terms;
+use crate::model::{Cause, FeatureLevel, Refused};
 
 /// Decides a command without changing the state.
 ///
@@ -60,7 +60,8 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
 
     command.body.check_level(state.feature_level)?;
     hold::check(state, command.body.order())?;
-    let mut events = dispatch::dispatch(state, command, terms)?;
+    let mut events = dispatch::dispatch(state, command, terms)
+        .map_err(|it| terms::with_lost_race(state, command.body.order(), terms, it))?;
     if state.feature_level < FeatureLevel::BINDS_ORDERS {
         return Ok(events);
     }
@@ -75,7 +76,8 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     if state.labels_writes() {
         tenure::complete(state, command.body.order(), terms, &mut events)?;
     }
-    invariants::check(state, command.body.order(), &events)?;
+    invariants::check(state, command.body.order(), &events)
+        .map_err(|it| Refused::new(it, Cause::NetworkConflict))?;
     operation::start_for_command(state, command, terms, &mut events);
     Ok(events)
 }

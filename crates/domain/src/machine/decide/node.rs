@@ -11,7 +11,7 @@ use crate::model::ids::{NodeId, NodeName, PortId};
 use crate::model::node::{FieldChange, Node, NodeSpec, ProvisionState, StepStatus, Trigger};
 use crate::model::order::Terms;
 use crate::model::port::{MacAddress, PortSpec};
-use crate::model::{FeatureLevel, HAS_ALLOCATION, Invalid, Rejection, Timestamp};
+use crate::model::{Cause, FeatureLevel, HAS_ALLOCATION, Invalid, Refused, Rejection, Timestamp};
 
 pub(super) fn create(
     state: &State,
@@ -22,10 +22,11 @@ pub(super) fn create(
     terms: &Terms,
 ) -> Decision {
     if let Some(node) = state.node(id) {
-        return Err(taken("id", &id.to_string(), &format!("node {}", node.label())));
+        return Err(taken("id", &id.to_string(), &format!("node {}", node.label())).into());
     }
     if state.deleted_nodes.contains_key(&id) {
-        return Err(taken("id", &id.to_string(), "a node that was deleted; ids are not reused"));
+        let holder = "a node that was deleted; ids are not reused";
+        return Err(Refused::new(taken("id", &id.to_string(), holder), Cause::IdUsed));
     }
     check_name(state, id, name)?;
     check_spec(state, spec)?;
@@ -62,7 +63,8 @@ pub(super) fn make_available(node: &Node) -> Decision {
             state: from,
             verb,
             allowed: from.verbs(),
-        });
+        }
+        .into());
     }
     let change = Event::ProvisionStateChanged {
         from,
@@ -108,7 +110,8 @@ pub(super) fn update(
             node: node.label(),
             work: node.provision.state.to_string(),
             verb: "update of driver, driver_info or conductor_group".to_owned(),
-        });
+        }
+        .into());
     }
 
     let warning = owners_ramdisk::record(state, node, &spec, terms);
@@ -135,12 +138,13 @@ pub(super) fn delete(state: &State, node: &Node) -> Decision {
             state: node.provision.state,
             verb: "delete".to_owned(),
             allowed: node.provision.state.verbs(),
-        });
+        }
+        .into());
     }
     if let Some(allocation) = node.allocation.filter(|_| node.maintenance.is_none()) {
         let reason =
             format!("{HAS_ALLOCATION} {allocation}; delete that, or set maintenance, first");
-        return Err(Invalid::new("node", &node.label(), reason).into());
+        return Err(Refused::of_node(&node.label(), Cause::NodeAllocated, reason));
     }
     super::network::check_delete(state, node)?;
     // This event comes first, so that the node is the outcome's subject.

@@ -7,13 +7,13 @@ use crate::machine::{CommandBody, Event, State, Subject};
 use crate::model::node::{Node, NodeSpec, Plan, PlanKind, ProvisionState, Trigger};
 use crate::model::site::SiteCommand;
 use crate::model::site::settings::OBSERVE_ONLY;
-use crate::model::{FeatureLevel, Invalid};
+use crate::model::{FeatureLevel, Invalid, Refused};
 
 pub(super) fn check(
     state: &State,
     body: &CommandBody,
     events: &[(Subject, Event)],
-) -> Result<(), Invalid> {
+) -> Result<(), Refused> {
     if state.feature_level < FeatureLevel::OBSERVES_ONLY {
         return Ok(());
     }
@@ -61,7 +61,7 @@ fn only_reads(plan: &Plan) -> bool {
         && !plan.steps.iter().any(|it| it.step.touches_machine())
 }
 
-fn check_update(state: &State, node: &Node, spec: &NodeSpec) -> Result<(), Invalid> {
+fn check_update(state: &State, node: &Node, spec: &NodeSpec) -> Result<(), Refused> {
     let setting = own_setting(spec)?;
     let sets_boot_device = spec.boot_device.is_some() && spec.boot_device != node.spec.boot_device;
     match (state.is_observe_only(&node.spec), state.is_observe_only(spec)) {
@@ -69,14 +69,14 @@ fn check_update(state: &State, node: &Node, spec: &NodeSpec) -> Result<(), Inval
         // A client that replaces all of `driver_info` must not take a machine over by accident.
         (true, _) if setting.is_none() && own_setting(&node.spec) != Ok(None) => {
             let reason = "cannot be removed while it is true; keep it, or set it to false";
-            Err(Invalid::new(FIELD, "", reason))
+            Err(Invalid::new(FIELD, "", reason).into())
         }
         (true, true) if sets_boot_device => state.check_controlled(node),
         _ => Ok(()),
     }
 }
 
-fn check_at_rest(state: &State, node: &Node) -> Result<(), Invalid> {
+fn check_at_rest(state: &State, node: &Node) -> Result<(), Refused> {
     let has_request = node.power.request.is_some()
         || !node.management.requests.is_empty()
         || state.attachment(node.id).due_move().is_some();
@@ -96,7 +96,8 @@ fn check_at_rest(state: &State, node: &Node) -> Result<(), Invalid> {
     } else {
         return Ok(());
     };
-    Err(Invalid::new("node", &node.label(), format!("cannot become observe_only while {obstacle}")))
+    Err(Invalid::new("node", &node.label(), format!("cannot become observe_only while {obstacle}"))
+        .into())
 }
 
 /// Forgets the facts that the other system may have outdated, so that they can be imported again.

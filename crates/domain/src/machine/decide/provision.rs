@@ -13,7 +13,7 @@ use crate::model::node::{
     check_service_steps,
 };
 use crate::model::order::Terms;
-use crate::model::{FeatureLevel, Invalid, Rejection};
+use crate::model::{FeatureLevel, Invalid, Refused, Rejection};
 
 pub(super) fn decide(
     state: &State,
@@ -143,7 +143,7 @@ pub(super) fn check_turn(
     node: &Node,
     verb: Verb,
     spec: &DeploymentSpec,
-) -> Result<(), Rejection> {
+) -> Result<(), Refused> {
     state.check_controlled(node)?;
     after(node, verb)?;
     if verb == Verb::Rebuild {
@@ -164,11 +164,11 @@ pub(super) fn deploy_in_turn(
     verb: Verb,
     spec: &DeploymentSpec,
     terms: &Terms,
-) -> Result<Vec<Event>, Rejection> {
+) -> Result<Vec<Event>, Refused> {
     check_turn(state, node, verb, spec)?;
     let spec =
         &if verb == Verb::Rebuild { inherited(state, node, spec, terms)? } else { spec.clone() };
-    deploy(state, id, node, verb, id, spec)
+    Ok(deploy(state, id, node, verb, id, spec)?)
 }
 
 /// Starts a plan, aborting any plan in progress.

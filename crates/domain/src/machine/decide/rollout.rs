@@ -15,7 +15,7 @@ use crate::model::rollout::{
     HealthCheckKind, NODES_MAX, NotDeployed, Rollout, RolloutPlan, RolloutSpec, RolloutVerb, Stage,
     Standing,
 };
-use crate::model::{FeatureLevel, Invalid, Rejection};
+use crate::model::{Cause, FeatureLevel, Invalid, Refused, Rejection};
 
 /// The number of ended rollouts kept in the state. The event history keeps all.
 const ENDED_MAX: usize = 20;
@@ -28,22 +28,31 @@ pub(super) fn create(
     image_bytes: Option<u64>,
     terms: &Terms,
 ) -> Decision {
-    let taken = |field: &str, value: String, holder: String| {
-        Err(Rejection::AlreadyExists { field: field.to_owned(), value, holder })
+    let taken = |field: &str, value: String, holder: String| Rejection::AlreadyExists {
+        field: field.to_owned(),
+        value,
+        holder,
     };
     if state.rollout(id).is_some() || state.forgotten_rollouts.contains_key(&id) {
-        return taken("id", id.to_string(), "a rollout; ids are not reused".to_owned());
+        let holder = "a rollout; ids are not reused".to_owned();
+        return Err(Refused::new(taken("id", id.to_string(), holder), Cause::IdUsed));
     }
     let mut under_way = state.rollouts().filter(|other| !other.standing.is_final());
     let same_name = |other: &&Rollout| spec.name.is_some() && other.spec.name == spec.name;
     if let Some(other) = under_way.find(same_name) {
-        return taken("name", other.label(), format!("rollout {}, which has not ended", other.id));
+        return Err(taken(
+            "name",
+            other.label(),
+            format!("rollout {}, which has not ended", other.id),
+        )
+        .into());
     }
     let plan = plan(state, spec, nodes, image_bytes, terms)?;
     if plan.nodes.is_empty() {
         let first = plan.skipped.first().map_or("none was named", |skipped| &skipped.reason);
         let reason = format!("include no eligible node: {first}");
-        return Err(Invalid::new("nodes", &nodes.len().to_string(), reason).into());
+        let invalid = Invalid::new("nodes", &nodes.len().to_string(), reason);
+        return Err(Refused::new(invalid, Cause::NotEnoughNodes));
     }
     let (spec, plan) = (Box::new(spec.clone()), Box::new(plan));
     let mut events = vec![(Subject::Rollout(id), Event::RolloutCreated { spec, plan })];
@@ -90,13 +99,13 @@ pub(crate) fn plan(
         if state.is_held(node.id) {
             return Err("is held since a restore".to_owned());
         }
-        state.check_allocation(node, terms)?;
+        state.check_allocation(node, terms).map_err(|it| it.to_string())?;
         provision::check_no_system(state, node, spec.verb)?;
         let inventory = node.inventory.as_deref();
         match inventory.and_then(|inventory| inventory.too_small_for(image_bytes?)) {
             Some(reason) => Err(reason),
             None => provision::check_turn(state, node, spec.verb, &spec.deployment)
-                .map_err(|rejection| stored_text(&rejection)),
+                .map_err(|it| stored_text(&it.rejection)),
         }
     };
     let mut seen = BTreeSet::new();
@@ -127,7 +136,8 @@ pub(super) fn steer(state: &State, id: RolloutId, verb: RolloutVerb) -> Decision
             rollout: rollout.label(),
             state: rollout.standing.as_str().to_owned(),
             verb: verb.as_str().to_owned(),
-        });
+        }
+        .into());
     }
     Ok(vec![(Subject::Rollout(id), Event::RolloutStateChanged { standing })])
 }
@@ -178,7 +188,8 @@ pub(super) fn call_back(
             node: known.label(),
             rollout: rollout.label(),
             stage: stage.as_str().to_owned(),
-        }),
+        }
+        .into()),
     }
 }
 
@@ -217,8 +228,8 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
     let terms = state.rollout_terms.get(&rollout.id).cloned().unwrap_or_default();
     match turn(state, (rollout.deployment_of(id), rollout.id), &rollout.spec, &terms, id) {
         Ok(asked) => events.extend(asked),
-        Err(rejection) => {
-            let failure = Some(stored_text(&rejection));
+        Err(refused) => {
+            let failure = Some(stored_text(&refused.rejection));
             let ended = Event::RolloutNodeEnded { node: id, failure };
             events.push((Subject::Rollout(rollout.id), ended));
         }

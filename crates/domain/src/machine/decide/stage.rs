@@ -28,11 +28,12 @@ pub(super) fn request(
             state: from,
             verb,
             allowed: from.verbs(),
-        });
+        }
+        .into());
     };
     if let Some(maintenance) = &node.maintenance {
         let (node, reason) = (node.label(), maintenance.reason.clone());
-        return Err(Rejection::InMaintenance { node, reason, verb: VERB.to_owned() });
+        return Err(Rejection::InMaintenance { node, reason, verb: VERB.to_owned() }.into());
     }
     check(node, spec)?;
     let events = [

@@ -32,7 +32,7 @@ pub(super) fn report(
 ) -> Decision {
     let current = node.current_step().filter(|(plan, at, _)| plan.id == plan_id && *at == index);
     let Some((plan, _, step)) = current else {
-        return Err(Rejection::StepNotInProgress { plan: plan_id, index });
+        return Err(Rejection::StepNotInProgress { plan: plan_id, index }.into());
     };
     let reported = CurrentStep { node, plan, index, step, site: state };
     let events = match report {
@@ -67,7 +67,7 @@ pub(super) fn record_checkpoint(
     checkpoint: &Checkpoint,
 ) -> Decision {
     if !node.current_step().is_some_and(|(current, at, _)| current.id == plan && at == index) {
-        return Err(Rejection::StepNotInProgress { plan, index });
+        return Err(Rejection::StepNotInProgress { plan, index }.into());
     }
     Ok(vec![(Subject::Node(node.id), Event::CheckpointReached { checkpoint: checkpoint.clone() })])
 }
@@ -90,7 +90,7 @@ pub(super) fn extend_plan(
         plan.id == plan_id && planned.step == Step::Deploy && planned.status != StepStatus::Pending
     });
     let Some((plan, ..)) = current else {
-        return Err(Rejection::StepNotInProgress { plan: plan_id, index: 0 });
+        return Err(Rejection::StepNotInProgress { plan: plan_id, index: 0 }.into());
     };
     check_agent_steps(steps)?;
     if steps.is_empty() || plan.plugin_steps().next().is_some() {

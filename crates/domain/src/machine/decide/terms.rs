@@ -4,22 +4,48 @@ use super::decision::Decision;
 use super::guards::known;
 use super::level_6_preview;
 use crate::machine::rules::expectation;
-use crate::machine::{Event, State, Subject};
+use crate::machine::{CommandBody, Event, State, Subject};
 use crate::model::node::{DeployInterface, Deployment, ImageDownloadSource, Node};
 use crate::model::order::{Content, Terms};
-use crate::model::{Invalid, Topic};
+use crate::model::{Cause, Refused, Rejection, Topic};
 
 /// Refuses an order whose node does not have the allocation that its terms ask for.
 pub(super) fn check_allocation(
     state: &State,
     terms: &Terms,
     events: &[(Subject, Event)],
-) -> Result<(), Invalid> {
+) -> Result<(), Refused> {
     let Some((Subject::Node(id), _)) = events.first() else { return Ok(()) };
     let Some(node) = state.node(*id) else { return Ok(()) };
-    let refuse =
-        |reason| Invalid::new("node", &node.label(), format!("{reason}; nothing was done"));
-    state.check_allocation(node, terms).map_err(refuse)
+    state.check_allocation(node, terms).map_err(|unmet| {
+        Refused::of_node(&node.label(), unmet.cause(), format!("{unmet}; nothing was done"))
+    })
+}
+
+/// The winner of a race may have changed the node's state already. The loser's order is then
+/// rejected for that state, and its terms tell the cause.
+pub(super) fn with_lost_race(
+    state: &State,
+    body: &CommandBody,
+    terms: &Terms,
+    refused: Refused,
+) -> Refused {
+    let (CommandBody::Provision { node, .. }
+    | CommandBody::ProvideAndDeploy { node, .. }
+    | CommandBody::StageImage { node, .. }
+    | CommandBody::SetPower { node, .. }) = body
+    else {
+        return refused;
+    };
+    let is_for_state =
+        matches!(refused.rejection, Rejection::IllegalTransition { .. } | Rejection::Busy { .. });
+    let Some(node) = state.node(*node).filter(|_| is_for_state) else { return refused };
+    let is_previewed = terms.expectation.is_some() || terms.preview_refusal.is_some();
+    match state.check_allocation(node, terms) {
+        Err(unmet) => Refused::new(refused.rejection, unmet.cause()),
+        Ok(()) if is_previewed => Refused::new(refused.rejection, Cause::PreviewOutdated),
+        Ok(()) => refused,
+    }
 }
 
 pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Event)>) -> Decision {
@@ -43,7 +69,7 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
                 && terms.replaces != node.deployment.as_ref().map(|it| it.id)
             {
                 let reason = "got another deployment while this request was checked; review it";
-                return Err(Invalid::new("node", &node.label(), reason).into());
+                return Err(Refused::of_node(&node.label(), Cause::DeploymentChanged, reason));
             }
             added.extend(
                 pin_content(state, &terms.content, node, deployment)
@@ -125,14 +151,17 @@ pub(super) fn confirm_preview(
     state: &State,
     terms: &Terms,
     events: &[(Subject, Event)],
-) -> Result<Vec<(Subject, Event)>, Invalid> {
+) -> Result<Vec<(Subject, Event)>, Refused> {
     if let Some(refusal) = &terms.preview_refusal {
-        return Err(refusal.clone());
+        return Err(Refused {
+            rejection: refusal.clone().into(),
+            details: terms.preview_details.clone(),
+        });
     }
     if let Some(expected) = &terms.expectation {
         return expectation::confirm(state, events, expected);
     }
     // A member that has not seen level 7 yet still proposes digests.
-    let confirm = |expected| level_6_preview::confirm(state, events, expected);
+    let confirm = |expected| Ok(level_6_preview::confirm(state, events, expected)?);
     terms.expected.as_deref().into_iter().map(confirm).collect()
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::machine::State;
-use crate::model::Timestamp;
 use crate::model::allocation::{Allocation, Expiry, GROUP_SIZE_MAX, Membership};
 use crate::model::ids::AllocationId;
 use crate::model::node::{Node, ProvisionState};
 use crate::model::order::{AllocationCondition, Terms};
+use crate::model::{Cause, Timestamp};
 
 /// The longest time that a new leader gives clients to renew.
 const GRACE_MAX: Duration = Duration::from_secs(300);
@@ -24,6 +24,30 @@ pub(crate) const fn is_idle(state: ProvisionState) -> bool {
             | ProvisionState::AdoptFailed
             | ProvisionState::CleanFailed
     )
+}
+
+/// The way in which a node fails the condition on its allocation, with the allocation's name or
+/// id. Events store these texts.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unmet {
+    #[error("is allocated to {0}")]
+    Allocated(String),
+    #[error("is not the node of the order's allocation, which does not exist")]
+    Ended,
+    #[error("is not the node of allocation {0}")]
+    OtherNode(String),
+    #[error("has gone to another project than that of allocation {0}; delete the allocation")]
+    OtherProject(String),
+}
+
+impl Unmet {
+    pub(crate) const fn cause(&self) -> Cause {
+        match self {
+            Self::Allocated(_) => Cause::NodeAllocated,
+            Self::Ended => Cause::AllocationEnded,
+            Self::OtherNode(_) | Self::OtherProject(_) => Cause::AllocationMismatch,
+        }
+    }
 }
 
 impl State {
@@ -88,28 +112,25 @@ impl State {
         name.map_or_else(|| id.to_string(), ToString::to_string)
     }
 
-    /// The reason why the node fails the condition of `terms`. Events store this text.
-    pub(crate) fn check_allocation(&self, node: &Node, terms: &Terms) -> Result<(), String> {
+    /// Checks the node against the condition of `terms`.
+    pub(crate) fn check_allocation(&self, node: &Node, terms: &Terms) -> Result<(), Unmet> {
         match (terms.allocation, node.allocation) {
             (Some(AllocationCondition::Unallocated), Some(own)) => {
-                Err(format!("is allocated to {}", self.allocation_label(own)))
+                Err(Unmet::Allocated(self.allocation_label(own)))
             }
             (Some(AllocationCondition::Is(wanted)), _)
                 if !self.allocations.contains_key(&wanted) =>
             {
-                Err("is not the node of the order's allocation, which does not exist".to_owned())
+                Err(Unmet::Ended)
             }
             (Some(AllocationCondition::Is(wanted)), own) if own != Some(wanted) => {
-                Err(format!("is not the node of allocation {}", self.allocation_label(wanted)))
+                Err(Unmet::OtherNode(self.allocation_label(wanted)))
             }
             (Some(AllocationCondition::Is(wanted)), _)
                 if self.has_foreign_allocation(node)
                     && self.user_of(node) == node.spec.tenant() =>
             {
-                Err(format!(
-                    "has gone to another project than that of allocation {}; delete the allocation",
-                    self.allocation_label(wanted)
-                ))
+                Err(Unmet::OtherProject(self.allocation_label(wanted)))
             }
             _ => Ok(()),
         }

@@ -6,7 +6,7 @@ use super::previewed_work::signature;
 use crate::machine::{Event, State, Subject};
 use crate::model::node::{Node, Plan, PlanKind};
 use crate::model::order::{Expectation, ExpectedDisks, ExpectedMachine, ExpectedOccupant};
-use crate::model::{Invalid, Topic};
+use crate::model::{Cause, Invalid, Refused, Topic};
 
 /// The running plan, and the one that follows it without another order.
 pub(crate) fn plans_of(state: &State, node: &Node) -> Vec<Plan> {
@@ -61,7 +61,7 @@ pub(crate) fn confirm(
     state: &State,
     events: &[(Subject, Event)],
     expected: &Expectation,
-) -> Result<Vec<(Subject, Event)>, Invalid> {
+) -> Result<Vec<(Subject, Event)>, Refused> {
     let Expectation { facts, node, machine, occupant, disks, plans, previewed: _ } =
         read(state, events, &expected.facts)?;
     let label = state.node(node).map(Node::label).unwrap_or_default();
@@ -74,7 +74,8 @@ pub(crate) fn confirm(
             disks == expected.disks,
             plans == expected.plans,
         ],
-    )?;
+    )
+    .map_err(|it| Refused::of_node(&label, Cause::PreviewOutdated, it.reason))?;
     let previewed = expected.previewed.clone().map(|previewed| Event::DisksPreviewed { previewed });
     let events = std::iter::once(Event::PreviewConfirmed { facts }).chain(previewed);
     Ok(events.map(|event| (Subject::Node(node), event)).collect())

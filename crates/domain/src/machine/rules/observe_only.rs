@@ -6,7 +6,7 @@ use crate::machine::{CommandBody, State};
 use crate::model::json::{parse_bool, text_of};
 use crate::model::node::{Node, NodeSpec};
 use crate::model::site::settings::OBSERVE_ONLY;
-use crate::model::{FeatureLevel, Invalid};
+use crate::model::{Cause, FeatureLevel, Invalid, Refused};
 
 /// The key in `driver_info`.
 pub const KEY: &str = "observe_only";
@@ -67,9 +67,9 @@ impl State {
     ///
     /// # Errors
     /// If the node is only observed.
-    pub fn check_controlled(&self, node: &Node) -> Result<(), Invalid> {
+    pub fn check_controlled(&self, node: &Node) -> Result<(), Refused> {
         if self.is_observe_only(&node.spec) {
-            return Err(Invalid::new("node", &node.label(), REFUSAL));
+            return Err(Refused::of_node(&node.label(), Cause::ObserveOnly, REFUSAL));
         }
         Ok(())
     }

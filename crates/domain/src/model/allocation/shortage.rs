@@ -1,10 +1,8 @@
 //! The reason for which an allocation finds too few nodes.
 //!
-//! `Rejection` and `AllocationOutcome` are released types that cannot gain a variant, so both hold
-//! a shortage as text. This file writes and reads that text, which is stored format.
+//! Events store its text in `AllocationOutcome`, so the wording never changes.
 
-use super::AllocationOutcome;
-use crate::model::Invalid;
+use crate::model::{Cause, Details, Invalid, Refused};
 
 const FIELD: &str = "condition";
 
@@ -25,31 +23,13 @@ pub struct Shortage {
     pub details: String,
 }
 
-impl Shortage {
-    /// The shortage for which a request was refused, if that was the reason.
-    #[must_use]
-    pub fn of_refusal(invalid: &Invalid) -> Option<Self> {
-        Self::parse(&(invalid.field == FIELD).then(|| invalid.to_string())?)
-    }
-
-    /// The shortage for which an allocation has failed, from feature level 7.
-    #[must_use]
-    pub fn of_outcome(outcome: &AllocationOutcome) -> Option<Self> {
-        let AllocationOutcome::Error(text) = outcome else { return None };
-        Self::parse(text.strip_prefix(NO_NODE_FITS)?)
-    }
-
-    fn parse(text: &str) -> Option<Self> {
-        let text = text.strip_prefix(FIELD)?.strip_prefix(" `")?;
-        let (condition, rest) = text.split_once("` leaves ")?;
-        let (found, rest) = rest.split_once(" of the ")?;
-        let (needed, details) = rest.split_once(" needed: ")?;
-        Some(Self {
-            condition: condition.to_owned(),
-            found: found.parse().ok()?,
-            needed: needed.parse().ok()?,
-            details: details.to_owned(),
-        })
+impl From<Shortage> for Refused {
+    fn from(shortage: Shortage) -> Self {
+        let details = Details::from(Cause::NotEnoughNodes)
+            .with(FIELD, &shortage.condition)
+            .with("found", shortage.found.to_string())
+            .with("needed", shortage.needed.to_string());
+        Self::new(Invalid::from(shortage), details)
     }
 }
 

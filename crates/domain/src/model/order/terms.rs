@@ -6,9 +6,9 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::{Content, Expectation};
-use crate::model::Invalid;
 use crate::model::ids::{AllocationId, CommandId};
 use crate::model::tenure::InheritedLabels;
+use crate::model::{Details, Invalid};
 
 /// What an order is bound to.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -33,6 +33,10 @@ pub struct Terms {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]
     pub preview_refusal: Option<Invalid>,
+    /// From feature level 8, the cause of that refusal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(skip))]
+    pub preview_details: Option<Box<Details>>,
     /// Why the user data or SSH keys will have no effect. It becomes a warning of the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_boot_warning: Option<String>,

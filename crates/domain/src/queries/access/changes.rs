@@ -62,10 +62,9 @@ pub(super) fn seen_node<'a>(
     id: NodeId,
 ) -> Result<&'a Node, Refusal> {
     state.node(id).filter(|node| is_seen(Some(project), node)).ok_or_else(|| {
-        Refusal::Rejected(Rejection::NotFound {
-            kind: "node".to_owned(),
-            reference: id.to_string(),
-        })
+        Refusal::Rejected(
+            Rejection::NotFound { kind: "node".to_owned(), reference: id.to_string() }.into(),
+        )
     })
 }
 

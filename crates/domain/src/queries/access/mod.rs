@@ -15,7 +15,7 @@ use crate::machine::State;
 use crate::machine::rules::network::isolation::may_be_on_service_network;
 use crate::model::node::Node;
 use crate::model::tenure::Item;
-use crate::model::{Invalid, Rejection};
+use crate::model::{Cause, Invalid, Refused};
 
 /// Why a project may not give a command.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -32,10 +32,12 @@ pub enum Refusal {
         node: String,
         /// The rule that applies.
         reason: String,
+        /// Set if the refusal ends without a change of the project's rights.
+        cause: Option<Cause>,
     },
     /// The node does not exist for the project, or is not in a state that it may use.
     #[error(transparent)]
-    Rejected(Rejection),
+    Rejected(Refused),
 }
 
 impl From<Invalid> for Refusal {
@@ -64,6 +66,7 @@ pub fn denied(project: Option<&str>, action: &str, node: &Node, reason: &str) ->
         action: action.to_owned(),
         node: node.label(),
         reason: reason.to_owned(),
+        cause: None,
     }
 }
 
@@ -84,8 +87,13 @@ pub fn check_owner(project: Option<&str>, action: &str, node: &Node) -> Result<(
 /// The [`Refusal`].
 pub fn check_released(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
     if project.is_some() && state.is_held(node.id) {
-        let reason = "an operator has not released it since a restore";
-        return Err(denied(project, "change", node, reason));
+        return Err(Refusal::Denied {
+            project: project.unwrap_or_default().to_owned(),
+            action: "change".to_owned(),
+            node: node.label(),
+            reason: "an operator has not released it since a restore".to_owned(),
+            cause: Some(Cause::RestoreHold),
+        });
     }
     Ok(())
 }
@@ -96,7 +104,12 @@ pub fn check_released(project: Option<&str>, state: &State, node: &Node) -> Resu
 /// The [`Refusal`].
 pub fn check_cleaned(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
     if !View::new(project, state, node).admits(&Item::Disks) {
-        return Err(Invalid::new("node", &node.label(), state.uncleaned_reason(node)).into());
+        let reason = state.uncleaned_reason(node);
+        return Err(Refusal::Rejected(Refused::of_node(
+            &node.label(),
+            Cause::NodeNotCleaned,
+            reason,
+        )));
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bessemer_domain::{EventRecord, Invalid, Revision, State, Subject};
 use bessemer_ledger::{Ledger, StoredEvent};
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 
 use super::Fields;
 use crate::operations::event::filter;
@@ -36,7 +36,7 @@ pub(super) struct Found {
 }
 
 impl Search {
-    pub(super) fn try_new(fields: &Fields, state: &State) -> Result<Self, Failure> {
+    pub(super) fn try_new(fields: &Fields, state: &State) -> Result<Self, ApiError> {
         let subject = match fields.node.trim() {
             "" => None,
             node => Some(Subject::Node(node.parse::<NodeReference>()?.id(state)?)),
@@ -63,7 +63,7 @@ impl Search {
         ledger: &Ledger,
         state: &State,
         count: usize,
-    ) -> Result<Found, Failure> {
+    ) -> Result<Found, ApiError> {
         let (revisions, older) = self.revisions(ledger, state, count)?;
         let mut found = Found { events: Vec::new(), older, names: BTreeMap::new() };
         for revision in revisions {
@@ -81,7 +81,7 @@ impl Search {
         ledger: &Ledger,
         state: &State,
         count: usize,
-    ) -> Result<(Vec<Revision>, Option<u64>), Failure> {
+    ) -> Result<(Vec<Revision>, Option<u64>), ApiError> {
         let (mut found, mut scanned) = (Vec::new(), 0);
         // A position is a revision or, with a subject, a sequence number in its history.
         let mut place = self.subject.as_ref().map_or(self.to, |it| state.version_of(it));
@@ -116,7 +116,7 @@ impl Search {
         ledger: &Ledger,
         begin: u64,
         end: u64,
-    ) -> Result<Vec<(Revision, bool)>, Failure> {
+    ) -> Result<Vec<(Revision, bool)>, ApiError> {
         let dropped = ledger.dropped().revision;
         let (mut after, mut window) = (begin, Vec::new());
         while after < end {
@@ -172,7 +172,7 @@ impl Found {
     }
 }
 
-pub(super) fn read(ledger: &Ledger, revision: Revision) -> Result<Option<StoredEvent>, Failure> {
+pub(super) fn read(ledger: &Ledger, revision: Revision) -> Result<Option<StoredEvent>, ApiError> {
     let found = ledger.events_after(Revision(revision.0 - 1), 1).map_err(ledger_error::loading)?;
     Ok(found.into_iter().next())
 }

@@ -16,7 +16,7 @@ use axum::response::{Html, IntoResponse, Response};
 use bessemer_access::Who;
 use bessemer_domain::model::node::{Node, ProvisionState};
 use bessemer_domain::{State as ClusterState, Tip};
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -119,7 +119,7 @@ pub(super) async fn snapshot(
     State(dashboard): Shared,
     Query(search): Query<Search>,
 ) -> Result<Response, Problem> {
-    let view = View::try_new(&search).map_err(Failure::from)?;
+    let view = View::try_new(&search).map_err(ApiError::from)?;
     let state = dashboard.api.ledger.state();
     // Tens of thousands of rows take a moment.
     let made = tokio::task::spawn_blocking(move || row::snapshot(&state, &view).to_string()).await;
@@ -134,7 +134,7 @@ pub(super) async fn live(
     Extension(who): Extension<Who>,
     Query(search): Query<Search>,
 ) -> Result<Response, Problem> {
-    let view = View::try_new(&search).map_err(Failure::from)?;
+    let view = View::try_new(&search).map_err(ApiError::from)?;
     let from = from.ok().map(|Query(from)| from);
     let changes = changes::follow(Arc::clone(&dashboard), from, view, may_act(&who));
     Ok(stream::answer(&dashboard, changes))

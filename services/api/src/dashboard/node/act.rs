@@ -5,10 +5,10 @@ use axum::Form;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use bessemer_access::Who;
+use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{JsonMap, Verb};
-use bessemer_domain::{Invalid, Rejection};
 use bessemer_proto::v1;
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 
 use super::form::{self, Fields};
 use super::verb::Action;
@@ -52,11 +52,8 @@ pub(super) async fn send(
 }
 
 /// Names an invalid field as the form does.
-pub(super) fn with_form_labels(failure: Failure) -> Failure {
-    let (Failure::Invalid(invalid) | Failure::Rejected(Rejection::Invalid(invalid))) = &failure
-    else {
-        return failure;
-    };
+pub(super) fn with_form_labels(failure: ApiError) -> ApiError {
+    let Some(invalid) = failure.invalid() else { return failure };
     let label = match invalid.field.trim_start_matches("deployment.") {
         "image.checksum" if invalid.value.is_empty() => {
             let reason = "is required with this URL: enter the image's SHA-256 or SHA-512, or the \
@@ -72,7 +69,7 @@ pub(super) fn with_form_labels(failure: Failure) -> Failure {
         "rescue_password" => "Password",
         _ => return failure,
     };
-    Invalid { field: label.to_owned(), ..invalid.clone() }.into()
+    failure.map_invalid(|it| label.clone_into(&mut it.field))
 }
 
 async fn call(
@@ -81,7 +78,7 @@ async fn call(
     node: String,
     action: Action,
     fields: Fields,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     let requester = &Requester::new(who.clone());
     if let Some(mut order) = order(node.clone(), action, &fields)? {
         order.expected_facts = fields.facts.split_whitespace().map(str::to_owned).collect();
@@ -120,7 +117,7 @@ pub(super) fn order(
     node: String,
     action: Action,
     fields: &Fields,
-) -> Result<Option<v1::NodeOrder>, Failure> {
+) -> Result<Option<v1::NodeOrder>, ApiError> {
     use v1::node_order::Action as Order;
     let verb = |node| v1::NodeVerbRequest { node, ..Default::default() };
     let power = |node, target: v1::PowerTarget| {
@@ -176,7 +173,7 @@ fn clean_steps(fields: &Fields) -> Vec<String> {
     .collect()
 }
 
-fn deploy(node: String, fields: &Fields) -> Result<v1::DeployNodeRequest, Failure> {
+fn deploy(node: String, fields: &Fields) -> Result<v1::DeployNodeRequest, ApiError> {
     let meta_data: JsonMap =
         [("hostname", fields.hostname.trim()), ("public_keys", fields.ssh_key.trim())]
             .into_iter()

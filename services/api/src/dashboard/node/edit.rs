@@ -6,7 +6,7 @@ use axum::{Extension, Form};
 use bessemer_access::Who;
 use bessemer_domain::model::node::{HardwareType, JsonMap, Node};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, json};
+use bessemer_wire::{ApiError, json};
 use maud::html;
 use serde::Deserialize;
 use uuid::Uuid;
@@ -115,11 +115,11 @@ impl Fields {
     }
 }
 
-fn current(dashboard: &Dashboard, reference: &str) -> Result<(String, Fields), Failure> {
+fn current(dashboard: &Dashboard, reference: &str) -> Result<(String, Fields), ApiError> {
     dashboard.api.ledger.look(|state| {
         let node = state
             .node(super::found(state, reference)?)
-            .ok_or_else(|| Failure::not_found("node", reference))?;
+            .ok_or_else(|| ApiError::not_found("node", reference))?;
         Ok((node.id.to_string(), Fields::of(node)))
     })
 }

@@ -8,7 +8,7 @@ use bessemer_access::Who;
 use bessemer_domain::Reason;
 use bessemer_domain::model::node::HardwareType;
 use bessemer_proto::v1;
-use bessemer_wire::Failure;
+use bessemer_wire::ErrorCode;
 
 use super::edit::{Fields, page};
 use crate::dashboard::Shared;
@@ -62,7 +62,8 @@ async fn enroll(api: &Api, requester: &Requester, fields: &Fields) -> Result<Out
             }
             Ok(_) => request.discover = true,
             // The node is enrolled as typed, and `manage` reports what is wrong with it.
-            Err(Failure::NotYetSupported { .. } | Failure::ConductorUnreachable { .. }) => {}
+            Err(it)
+                if it.is(ErrorCode::NotYetSupported) || it.is(ErrorCode::ConductorUnreachable) => {}
             Err(failure) => return Err(failure.into()),
         }
     }

@@ -9,7 +9,7 @@ use axum::{Extension, Form};
 use bessemer_access::Who;
 use bessemer_domain::model::node::{Node, Verb};
 use bessemer_domain::{FeatureLevel, Invalid};
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
 use uuid::Uuid;
@@ -45,7 +45,7 @@ pub(super) fn selected<'a>(
     let references: std::collections::BTreeSet<_> =
         references.filter(|it| !it.is_empty()).collect();
     if !(1..=NODES_MAX).contains(&references.len()) {
-        return Err(Failure::from(Invalid::new(
+        return Err(ApiError::from(Invalid::new(
             "nodes",
             &references.len().to_string(),
             format!("are selected; select 1 to {NODES_MAX}"),

@@ -9,7 +9,7 @@ use bessemer_domain::model::network::{Backend, SWITCHPORT, Switchport};
 use bessemer_domain::model::node::{JsonMap, implementations};
 use bessemer_domain::model::port::Port;
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, json, network};
+use bessemer_wire::{ApiError, json, network};
 use maud::{Markup, html};
 use prost_types::FieldMask;
 use serde::Deserialize;
@@ -107,7 +107,7 @@ async fn apply(
     requester: &Requester,
     node: String,
     fields: &Fields,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     let api = &dashboard.api;
     let command_id = fields.command_id.clone();
     match fields.change {
@@ -146,7 +146,7 @@ async fn apply(
 }
 
 /// Keeps the keys of the link that the form does not have, and an untouched `switchport`.
-fn port_update(port: &Port, fields: &Fields) -> Result<v1::UpdatePortRequest, Failure> {
+fn port_update(port: &Port, fields: &Fields) -> Result<v1::UpdatePortRequest, ApiError> {
     let mut link = port.spec.local_link_connection.clone();
     let values = [&fields.switch_id, &fields.port_id, &fields.switch_info];
     for (key, value) in LINK_KEYS.into_iter().zip(values) {

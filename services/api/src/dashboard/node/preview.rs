@@ -6,13 +6,14 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Verb;
 use bessemer_proto::v1;
 use bessemer_wire::preview::{DISK_COLUMNS, disk_rows, summary};
-use bessemer_wire::{Failure, redact};
+use bessemer_wire::{ApiError, redact};
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
 
 use super::act::{order, with_form_labels};
 use super::form::Fields;
 use super::verb::Action;
+use crate::dashboard::remedies::in_dashboard;
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
 
@@ -45,7 +46,9 @@ pub(super) async fn section(
         .iter()
         .filter_map(|(_, it)| Some(it.as_ref().ok()?.as_ref()?.facts.as_str()))
         .collect();
-    if facts.is_empty() && previews.iter().any(|it| matches!(it.1, Err(Failure::Rejected(_)))) {
+    if facts.is_empty()
+        && previews.iter().any(|it| it.1.as_ref().is_err_and(|it| it.rejection().is_some()))
+    {
         // The refusal may end while the page is open, and empty facts would bind nothing.
         facts.push(FACTS_OF_NO_NODE);
     }
@@ -64,6 +67,7 @@ pub(super) async fn section(
                 Ok(None) => {},
                 Err(failure) => p.note {
                     "No preview for " (name) ": " (redact::text(&failure.to_string()))
+                    @if let Some(remedy) = failure.remedy().and_then(in_dashboard) { ". " (remedy) }
                 },
             }
         }
@@ -76,7 +80,7 @@ async fn preview(
     node: NodeId,
     action: Action,
     mut fields: Fields,
-) -> Result<Option<v1::OrderPreview>, Failure> {
+) -> Result<Option<v1::OrderPreview>, ApiError> {
     if action.consequence().is_none()
         || (action == Action::Provision(Verb::Service) && fields.step.is_empty())
     {

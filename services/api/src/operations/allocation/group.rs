@@ -6,7 +6,7 @@ use bessemer_domain::model::allocation::{Allocation, CANDIDATE_NODES_MAX, GROUP_
 use bessemer_domain::model::ids::AllocationId;
 use bessemer_domain::{CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, allocation};
+use bessemer_wire::{ApiError, allocation};
 use uuid::Uuid;
 
 use super::{bind_to_project, changeable, find, node_id};
@@ -21,7 +21,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::AllocateNodesRequest,
-    ) -> Result<v1::AllocateNodesResponse, Failure> {
+    ) -> Result<v1::AllocateNodesResponse, ApiError> {
         let (caller, request) = requester.identify("allocate_nodes", request)?;
         let project = requester.who.project();
         let body = |state: &State| {
@@ -48,7 +48,7 @@ impl Api {
                 })
             });
             let name = if request.name.is_empty() { first.to_string() } else { request.name };
-            whole.ok_or_else(|| Failure::not_found("complete allocation group", &name))
+            whole.ok_or_else(|| ApiError::not_found("complete allocation group", &name))
         })
     }
 
@@ -56,7 +56,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::RenewAllocationsRequest,
-    ) -> Result<v1::RenewAllocationsResponse, Failure> {
+    ) -> Result<v1::RenewAllocationsResponse, ApiError> {
         let (caller, request) = requester.identify("renew_allocations", request)?;
         let project = requester.who.project();
         let body = |state: &State| {
@@ -75,7 +75,7 @@ impl Api {
         &self,
         caller: Caller,
         request: v1::DeleteAllocationRequest,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ApiError> {
         let project = caller.project.clone();
         let project = project.as_deref();
         let named = Some(request.allocation).filter(|it| !it.is_empty());
@@ -93,10 +93,10 @@ impl Api {
     pub(super) async fn submit_once(
         &self,
         caller: Caller,
-        body: impl FnOnce(&State) -> Result<CommandBody, Failure>,
-    ) -> Result<Option<Subject>, Failure> {
+        body: impl FnOnce(&State) -> Result<CommandBody, ApiError>,
+    ) -> Result<Option<Subject>, ApiError> {
         let look = |state: &State| {
-            (state.first_outcome(caller.command_id, caller.fingerprint), body(state))
+            (state.first_result(caller.command_id, caller.fingerprint), body(state))
         };
         let accepted = match self.look(Freshness::Latest, look).await? {
             (Some(Ok(first)), _) => first,
@@ -117,7 +117,7 @@ fn find_all<'a>(
     state: &'a State,
     references: &[String],
     group: &str,
-) -> Result<Vec<&'a Allocation>, Failure> {
+) -> Result<Vec<&'a Allocation>, ApiError> {
     if references.is_empty() == group.is_empty() || references.len() > GROUP_SIZE_MAX {
         let reason = format!("or up to {GROUP_SIZE_MAX} allocations must be named, but not both");
         return Err(Invalid::new("group", "", reason).into());
@@ -127,5 +127,5 @@ fn find_all<'a>(
     }
     let mut members = state.allocation_group(group);
     members.retain(|it| project::sees_allocation(project, state, it));
-    if members.is_empty() { Err(Failure::not_found(GROUP, group)) } else { Ok(members) }
+    if members.is_empty() { Err(ApiError::not_found(GROUP, group)) } else { Ok(members) }
 }

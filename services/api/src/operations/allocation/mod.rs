@@ -7,7 +7,7 @@ use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::{CommandBody, FeatureLevel, Invalid, State, Subject};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, allocation};
+use bessemer_wire::{ApiError, Failure, allocation};
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
@@ -21,7 +21,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CreateAllocationRequest,
-    ) -> Result<v1::Allocation, Failure> {
+    ) -> Result<v1::Allocation, ApiError> {
         let (caller, request) = requester.identify("create_allocation", request)?;
         let created = self.allocate(caller, &request).await?;
         let is_foreign = |state: &State| {
@@ -39,7 +39,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetAllocationRequest,
-    ) -> Result<v1::Allocation, Failure> {
+    ) -> Result<v1::Allocation, ApiError> {
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
         let look = |state: &State| {
             find(requester.who.project(), state, &request.allocation)
@@ -52,7 +52,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::ListAllocationsRequest,
-    ) -> Result<v1::ListAllocationsResponse, Failure> {
+    ) -> Result<v1::ListAllocationsResponse, ApiError> {
         self.allocation_page(requester.who.project(), request).await
     }
 
@@ -60,7 +60,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::UpdateAllocationRequest,
-    ) -> Result<v1::Allocation, Failure> {
+    ) -> Result<v1::Allocation, ApiError> {
         let (caller, request) = requester.identify("update_allocation", request)?;
         let (name, extra) = allocation::update_from_proto(&request)?;
         let expected_version = expected(request.version);
@@ -79,7 +79,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeleteAllocationRequest,
-    ) -> Result<v1::DeleteAllocationResponse, Failure> {
+    ) -> Result<v1::DeleteAllocationResponse, ApiError> {
         let (caller, request) = requester.identify("delete_allocation", request)?;
         if request.group.is_empty() {
             let body = |allocation| CommandBody::DeleteAllocation { allocation };
@@ -96,7 +96,7 @@ impl Api {
         &self,
         caller: Caller,
         request: &v1::CreateAllocationRequest,
-    ) -> Result<AllocationId, Failure> {
+    ) -> Result<AllocationId, ApiError> {
         let new = AllocationId::new(new_id(&request.id)?);
         let candidates = request.spec.iter().flat_map(|spec| &spec.candidate_nodes);
         let candidates: Vec<_> = candidates.take(CANDIDATE_NODES_MAX + 1).collect();
@@ -107,13 +107,13 @@ impl Api {
         let freshness = if named || project.is_some() { Freshness::Latest } else { Freshness::Any };
         let body = self.look(freshness, |state| {
             let id = |reference: &str| node_id(project, state, reference);
-            let candidates = candidates.iter().map(|it| id(it)).collect::<Result<_, Failure>>()?;
+            let candidates = candidates.iter().map(|it| id(it)).collect::<Result<_, ApiError>>()?;
             let mut spec = Box::new(allocation::spec_from_proto(request, candidates)?);
             let node = Some(request.node.as_str()).filter(|node| !node.is_empty());
             let node = node.map(id).transpose()?;
             let terms = bind_to_project(project, state, &mut spec.owner, node)?;
             let body = CommandBody::CreateAllocation { allocation: new, spec, node };
-            Ok::<_, Failure>(body.with_terms(terms, state.feature_level()))
+            Ok::<_, ApiError>(body.with_terms(terms, state.feature_level()))
         });
         let accepted = self.submit(caller, body.await??).await?;
         // A retry returns the allocation that the first attempt created.
@@ -130,7 +130,7 @@ impl Api {
         caller: Caller,
         reference: &str,
         body: impl FnOnce(AllocationId) -> CommandBody,
-    ) -> Result<Option<AllocationId>, Failure> {
+    ) -> Result<Option<AllocationId>, ApiError> {
         let project = caller.project.clone();
         let project = project.as_deref();
         let body =
@@ -140,7 +140,7 @@ impl Api {
     }
 
     /// Reads an allocation locally, after this member has applied a command.
-    fn committed_allocation(&self, reference: &str) -> Result<v1::Allocation, Failure> {
+    fn committed_allocation(&self, reference: &str) -> Result<v1::Allocation, ApiError> {
         self.ledger.look(|state| {
             find(None, state, reference).map(|it| allocation::with_details(state, it))
         })
@@ -150,7 +150,7 @@ impl Api {
         &self,
         project: Option<&str>,
         request: v1::ListAllocationsRequest,
-    ) -> Result<v1::ListAllocationsResponse, Failure> {
+    ) -> Result<v1::ListAllocationsResponse, ApiError> {
         let size = page::size(request.page_size);
         let after = page::after(&request.page_token)?.map(AllocationId::new);
         if !["", "active", "error"].contains(&request.state.as_str()) {
@@ -177,7 +177,7 @@ impl Api {
     }
 }
 
-fn node_id(project: Option<&str>, state: &State, reference: &str) -> Result<NodeId, Failure> {
+fn node_id(project: Option<&str>, state: &State, reference: &str) -> Result<NodeId, ApiError> {
     match reference.parse::<NodeReference>()? {
         reference if project.is_none() => reference.id(state),
         reference => Ok(reference.find_for(project, state)?.id),
@@ -189,7 +189,7 @@ fn changeable(
     project: Option<&str>,
     state: &State,
     allocation: &Allocation,
-) -> Result<AllocationId, Failure> {
+) -> Result<AllocationId, ApiError> {
     let node = allocation.outcome.node().and_then(|id| state.node(id));
     node.map_or(Ok(()), |node| project::check_released(project, state, node))?;
     Ok(allocation.id)
@@ -201,7 +201,7 @@ fn bind_to_project(
     state: &State,
     owner: &mut String,
     backfill: Option<NodeId>,
-) -> Result<Terms, Failure> {
+) -> Result<Terms, ApiError> {
     let mut terms = Terms::default();
     if let Some(project) = project {
         check_for_project(project, state, owner, backfill)?;
@@ -216,15 +216,15 @@ fn check_for_project(
     state: &State,
     owner: &str,
     backfill: Option<NodeId>,
-) -> Result<(), Failure> {
+) -> Result<(), ApiError> {
     if state.feature_level() < FeatureLevel::BINDS_ORDERS {
         let message =
             "a project can allocate once all members and conductors are upgraded".to_owned();
-        return Err(Failure::NotYetSupported { message });
+        return Err(Failure::NotYetSupported { message }.into());
     }
     if !owner.is_empty() && owner != project {
         let details = format!("allocate for `{owner}`; omit `owner`");
-        return Err(Failure::denied_to_project(project, "allocate", &details));
+        return Err(Failure::denied_to_project(project, "allocate", &details).into());
     }
     let Some(node) = backfill.and_then(|id| state.node(id)) else { return Ok(()) };
     project::check_released(Some(project), state, node)?;
@@ -236,7 +236,7 @@ pub(crate) fn find<'a>(
     project: Option<&str>,
     state: &'a State,
     reference: &str,
-) -> Result<&'a Allocation, Failure> {
+) -> Result<&'a Allocation, ApiError> {
     let found = match reference.parse() {
         Ok(id) => state.allocation(id),
         Err(_) if reference.is_empty() => {
@@ -251,5 +251,5 @@ pub(crate) fn find<'a>(
     };
     found
         .filter(|it| project::sees_allocation(project, state, it))
-        .ok_or_else(|| Failure::not_found("allocation", reference))
+        .ok_or_else(|| ApiError::not_found("allocation", reference))
 }

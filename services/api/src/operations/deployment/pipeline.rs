@@ -5,7 +5,7 @@ use bessemer_domain::model::order::{Content, Terms};
 use bessemer_domain::queries::warnings::of_network;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 use bessemer_wire::deployment::spec_from_proto;
 
 use super::config_drive;
@@ -56,7 +56,7 @@ impl Api {
         state: &State,
         purpose: Purpose<'_>,
         given: v1::DeploymentSpec,
-    ) -> Result<Checked, Failure> {
+    ) -> Result<Checked, ApiError> {
         let resolved = Box::pin(self.resolve(requester, purpose, given)).await?;
         let spec = self.check_resolved(state, purpose, &resolved.spec)?;
         Ok(Checked { spec, content: resolved.content(), image: resolved.image })
@@ -100,7 +100,7 @@ impl Api {
         nodes: &[&Node],
         pinned: Pinned,
         terms: &mut Terms,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ApiError> {
         let warnings = config_drive::warning(spec).await.into_iter().chain(of_network(spec, nodes));
         terms.first_boot_warning =
             warnings.reduce(|first, second| format!("{first}. Also, {second}"));
@@ -113,7 +113,7 @@ impl Api {
         } else if is_local && pinned == Pinned::ListedAndLocal {
             match self.source_digest(project, image).await {
                 // A large file is not read in time.
-                Err(Failure::NoImageCache { .. }) => {}
+                Err(error) if error.is_unavailable() => {}
                 digest => terms.content.checksum = digest?,
             }
         }

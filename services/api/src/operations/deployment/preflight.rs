@@ -6,11 +6,11 @@ use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::{DeploymentSpec, HardwareType, ImageChecksum, Node};
 use bessemer_domain::queries::disks::Destination;
 use bessemer_domain::queries::readiness::{self, Ramdisks};
-use bessemer_domain::{FeatureLevel, Invalid, Reason, State};
+use bessemer_domain::{Details, FeatureLevel, Invalid, Reason, State};
 use bessemer_proto::v1;
 use bessemer_wire::deployment::image_spec_to_proto;
 use bessemer_wire::machine::{image_boot_from_proto, ramdisks_from_proto};
-use bessemer_wire::{boot_report, redact};
+use bessemer_wire::{ApiError, boot_report, redact};
 use tokio::time::Instant;
 
 use crate::operations::api::Api;
@@ -57,7 +57,7 @@ impl Api {
         node: &Node,
         spec: &DeploymentSpec,
         image: Option<&v1::Image>,
-    ) -> Result<(), Invalid> {
+    ) -> Result<(), ApiError> {
         self.preflight(state, node, spec, image).map_err(|problem| refusal(node, &problem))
     }
 
@@ -105,7 +105,8 @@ fn check_boot_report(
     } else {
         return Ok(());
     };
-    let message = format!("the system cannot report in: {cause}; omit --wait-for-boot");
+    let message =
+        format!("the system cannot report in: {cause}; deploy without the wait for its boot");
     Err(Problem::new(reason, message))
 }
 
@@ -115,10 +116,8 @@ pub(crate) fn unless_unidentified(checked: Result<(), Problem>) -> Result<(), Pr
     checked.or_else(|it| if it.reason == Reason::NodeNotIdentifiable { Ok(()) } else { Err(it) })
 }
 
-pub(crate) fn refusal(node: &Node, Problem { reason, message, .. }: &Problem) -> Invalid {
-    Invalid::new(
-        "node",
-        &node.label(),
-        format!("would fail with {}: {}", reason.as_str(), redact::text(message)),
-    )
+pub(crate) fn refusal(node: &Node, Problem { reason, message, .. }: &Problem) -> ApiError {
+    let predicate = format!("would fail with {}: {}", reason.as_str(), redact::text(message));
+    let details = Details::from(*reason).with("node", node.label());
+    ApiError::from(Invalid::new("node", &node.label(), predicate)).because(details)
 }

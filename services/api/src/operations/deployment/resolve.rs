@@ -1,14 +1,14 @@
 //! Completes a requested deployment: image names, Glance's metadata, and the site's defaults.
 
-use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, ImageType,
     Node, glance_image,
 };
 use bessemer_domain::model::order::{Content, ImageRequest};
 use bessemer_domain::model::site::settings;
+use bessemer_domain::{Invalid, Remedy};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, deployment, source_access, ssh_key};
+use bessemer_wire::{ApiError, deployment, source_access, ssh_key};
 
 use super::config_drive;
 use super::pipeline::Purpose;
@@ -45,7 +45,7 @@ impl Api {
         requester: &Requester,
         purpose: Purpose<'_>,
         mut given: v1::DeploymentSpec,
-    ) -> Result<Resolved, Failure> {
+    ) -> Result<Resolved, ApiError> {
         if let Purpose::Deploy(node) | Purpose::Rollout { first: Some(node), .. } = purpose {
             Box::pin(self.detect_container(requester, node, &mut given)).await;
         }
@@ -62,7 +62,7 @@ impl Api {
         &self,
         requester: &Requester,
         mut given: v1::DeploymentSpec,
-    ) -> Result<Resolved, Failure> {
+    ) -> Result<Resolved, ApiError> {
         let project = requester.who.project();
         // A project may not read the site's images, whose sources can hold credentials.
         let image = match given.image.as_mut().filter(|_| project.is_none()) {
@@ -76,7 +76,7 @@ impl Api {
     }
 
     /// Replaces the name or id of a prepared image by its source and checksum.
-    async fn replace_name(&self, image: &mut v1::ImageSpec) -> Result<Option<v1::Image>, Failure> {
+    async fn replace_name(&self, image: &mut v1::ImageSpec) -> Result<Option<v1::Image>, ApiError> {
         let name = &image.source;
         if !ImageRequest::is_name(name) {
             return Ok(None);
@@ -97,10 +97,8 @@ impl Api {
             }
         } else {
             found?.ok_or_else(|| {
-                invalid(
-                    "is neither a URL nor the name or id of a prepared image; `bessemer image \
-                     list` shows those",
-                )
+                let reason = "is neither a URL nor the name or id of a prepared image";
+                ApiError::from(invalid(reason)).with_remedy(Remedy::ChooseImage)
             })?
         };
         if has_details {
@@ -126,7 +124,7 @@ impl Api {
         &self,
         project: Option<&str>,
         mut given: v1::DeploymentSpec,
-    ) -> Result<v1::DeploymentSpec, Failure> {
+    ) -> Result<v1::DeploymentSpec, ApiError> {
         let Some(image) = given.image.clone() else { return Ok(given) };
         let is_in_glance = glance_image(&image.source).is_some();
         let is_md5 = image.os_hash_algo.eq_ignore_ascii_case("md5")
@@ -150,7 +148,7 @@ impl Api {
                 fit_partitions(&mut given)?;
                 Ok(given)
             }
-            Err(failure) if is_in_glance || matches!(failure, Failure::Invalid(_)) => Err(failure),
+            Err(failure) if is_in_glance || failure.invalid().is_some() => Err(failure),
             // Without a cache's answer, an MD5 is checked when the image is prepared.
             Ok(_) | Err(_) => Ok(given),
         }
@@ -206,7 +204,7 @@ impl Api {
         &self,
         project: Option<&str>,
         image: &ImageSpec,
-    ) -> Result<Option<ImageChecksum>, Failure> {
+    ) -> Result<Option<ImageChecksum>, ApiError> {
         let request = v1::DescribeSourceRequest {
             image: Some(deployment::image_spec_to_proto(image)),
             read_checksum_file: true,

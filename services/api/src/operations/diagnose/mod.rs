@@ -18,7 +18,7 @@ use bessemer_domain::State;
 use bessemer_domain::model::site::HostState;
 use bessemer_proto::v1;
 use bessemer_secrets::{KeyRing, unusable_keys};
-use bessemer_wire::Failure;
+use bessemer_wire::{ApiError, Failure};
 use futures::future::join_all;
 
 use self::examine::{ExaminedMember, Finding, MemberReport, Observations, Severity, examine};
@@ -32,7 +32,7 @@ impl Api {
         &self,
         requester: &Requester,
         _request: v1::GetDiagnosisRequest,
-    ) -> Result<v1::Diagnosis, Failure> {
+    ) -> Result<v1::Diagnosis, ApiError> {
         let is_current = self.try_catch_up().await;
         let state = self.ledger.state();
         let caches = self.image_caches();
@@ -99,7 +99,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetStatusRequest,
-    ) -> Result<v1::ClusterStatus, Failure> {
+    ) -> Result<v1::ClusterStatus, ApiError> {
         let mut status = self.get_status(requester, request).await?;
         status.sealing_key_digests.extend(self.keys.iter().flat_map(KeyRing::digests));
         let keys = self.keys.clone();
@@ -126,7 +126,7 @@ impl Api {
                 member.up = Some(true);
                 Err("its version is too old to report its status to members".to_owned())
             }
-            Err(error) => Err(error.message().to_owned()),
+            Err(error) => Err(error.to_string()),
         };
         ExaminedMember { member, said }
     }
@@ -157,7 +157,7 @@ impl Api {
         digests.map(|digests| digests.len()).ok_or_else(reason)
     }
 
-    async fn nodes_with_problems(&self) -> Result<Vec<v1::Node>, Failure> {
+    async fn nodes_with_problems(&self) -> Result<Vec<v1::Node>, ApiError> {
         let state = self.ledger.state();
         let mut nodes = Vec::new();
         for node in state.nodes() {

@@ -8,7 +8,7 @@ use bessemer_domain::model::node::{HardwareType, SystemIdentity};
 use bessemer_domain::model::port::identifies;
 use bessemer_proto::v1;
 use bessemer_wire::spec::node_name_for;
-use bessemer_wire::{Failure, json};
+use bessemer_wire::{ApiError, json};
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -24,7 +24,7 @@ pub(super) struct Candidate {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NotEnrolled {
     #[error(transparent)]
-    Refused(#[from] Failure),
+    Refused(#[from] ApiError),
     #[error(transparent)]
     Address(#[from] bessemer_hardware::HardwareError),
     #[error("{0}")]
@@ -44,7 +44,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::ProbeBmcRequest,
-    ) -> Result<v1::ProbeBmcResponse, Failure> {
+    ) -> Result<v1::ProbeBmcResponse, ApiError> {
         let state = self.state(Freshness::Latest).await?;
         let group = request.conductor_group.to_lowercase();
         let reason = "has no online conductor that can read a Redfish BMC";
@@ -53,7 +53,7 @@ impl Api {
             if conductor.online && conductor.drives(&group, HardwareType::Redfish.as_str()) {
                 let address = &conductor.registration.address;
                 result = conductors::probe(&self.transport, address, request.clone()).await;
-                if matches!(result, Ok(_) | Err(Failure::Invalid(_))) {
+                if result.as_ref().err().is_none_or(|it| it.invalid().is_some()) {
                     break;
                 }
             }

@@ -11,7 +11,7 @@ use bessemer_domain::model::node::{HardwareType, Node, ProvisionState};
 use bessemer_domain::model::port::{LinkKey, MacAddress, PortChange};
 use bessemer_domain::{Command, CommandBody, Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, json, port, spec};
+use bessemer_wire::{ApiError, json, port, spec};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 
@@ -41,7 +41,7 @@ impl Api {
         &self,
         requester: &Requester,
         mut request: v1::EnrollMachinesRequest,
-    ) -> Result<v1::EnrollMachinesResponse, Failure> {
+    ) -> Result<v1::EnrollMachinesResponse, ApiError> {
         let entries = std::mem::take(&mut request.machines);
         if request.discover && entries.len() > BMCS_MAX {
             let reason = format!("are more than {BMCS_MAX} BMCs; send several requests");
@@ -130,7 +130,7 @@ impl Api {
         }
         machine.is_bmc_error = matches!(error, Some(NotEnrolled::Bmc(_)));
         if let Some(NotEnrolled::Refused(failure)) = &error {
-            failure.code().reason().clone_into(&mut machine.error_reason);
+            machine.error_reason = failure.reason();
         }
         machine.error = error.map(|error| error.to_string()).unwrap_or_default();
         machine
@@ -237,7 +237,7 @@ impl Batch<'_> {
         Ok(updates)
     }
 
-    fn apply(&mut self, body: CommandBody) -> Result<Command, Failure> {
+    fn apply(&mut self, body: CommandBody) -> Result<Command, ApiError> {
         let command = self.api.sealed(Caller::once(self.actor.clone()), body)?;
         self.state.apply(&command).0?;
         Ok(command)

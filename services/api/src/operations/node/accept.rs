@@ -2,7 +2,7 @@
 
 use bessemer_domain::CommandBody;
 use bessemer_proto::v1;
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 
 use super::update::validated_version;
 use super::{Api, Freshness, NodeReference, Requester, ports};
@@ -14,7 +14,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::AcceptMachineRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("accept_machine", request)?;
         let ports = ports(&request.port_addresses)?;
         let state = self.state(Freshness::Latest).await?;

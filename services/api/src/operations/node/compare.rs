@@ -5,7 +5,7 @@ use bessemer_domain::model::node::{Deployment, ImageChecksum, JsonMap, Node};
 use bessemer_domain::queries::comparison::{Request, compare};
 use bessemer_proto::v1;
 use bessemer_secrets::{Section, node_values};
-use bessemer_wire::{Failure, json, mask};
+use bessemer_wire::{ApiError, json, mask};
 
 use super::{Api, Freshness, NodeReference, Requester};
 use crate::operations::deployment::pipeline::Purpose;
@@ -16,7 +16,7 @@ impl Api {
         &self,
         _requester: &Requester,
         request: v1::CompareSecretsRequest,
-    ) -> Result<v1::CompareSecretsResponse, Failure> {
+    ) -> Result<v1::CompareSecretsResponse, ApiError> {
         let state = self.state(Freshness::Latest).await?;
         let node = request.node.parse::<NodeReference>()?.find(&state)?;
         let spec = request.spec.unwrap_or_default();
@@ -41,7 +41,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::CompareDeploymentRequest,
-    ) -> Result<v1::DeploymentComparison, Failure> {
+    ) -> Result<v1::DeploymentComparison, ApiError> {
         let mut given =
             request.deployment.ok_or_else(|| Invalid::new("deployment", "", "is required"))?;
         let state = self.state(Freshness::Latest).await?;

@@ -8,10 +8,10 @@ use bessemer_domain::model::order::{Content, Part, Terms};
 use bessemer_domain::model::site::settings::AUTOMATIC_LESSEE;
 use bessemer_domain::queries::disks::Destination;
 use bessemer_domain::queries::preview::preview;
-use bessemer_domain::{CommandBody, Invalid, Rejection, State};
+use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
-use bessemer_wire::{Failure, source_request};
+use bessemer_wire::{ApiError, source_request};
 
 use super::order::Target;
 use crate::operations::api::{Api, Freshness};
@@ -39,7 +39,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeployNodeRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("adopt_node", request)?;
         let given =
             request.deployment.ok_or_else(|| Invalid::new("deployment", "", "is required"))?;
@@ -68,7 +68,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeployNodeRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("deploy_node", request)?;
         self.order(requester, caller, Action::Deploy(request), Terms::default()).await
     }
@@ -77,7 +77,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeployNodeRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("provide_and_deploy_node", request)?;
         self.order(requester, caller, Action::ProvideAndDeploy(request), Terms::default()).await
     }
@@ -86,7 +86,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DeployNodeRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("rebuild_node", request)?;
         self.order(requester, caller, Action::Rebuild(request), Terms::default()).await
     }
@@ -95,7 +95,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::StageImageRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("stage_image", request)?;
         self.order(requester, caller, Action::Stage(request), Terms::default())
             .await
@@ -111,7 +111,7 @@ impl Api {
         request: v1::DeployNodeRequest,
         terms: &mut Terms,
         warnings: &mut Vec<String>,
-    ) -> Result<CommandBody, Failure> {
+    ) -> Result<CommandBody, ApiError> {
         let Target { requester, state, node, needs_digest } = target;
         let project = requester.who.project();
         project::check_replacement(project, state, node, false)?;
@@ -202,7 +202,7 @@ impl Api {
         terms: &Terms,
         spec: &DeploymentSpec,
         image: Option<&v1::Image>,
-    ) -> Result<(), Invalid> {
+    ) -> Result<(), ApiError> {
         let accepted = || {
             let trial = self.with_terms(state, body.clone(), terms.clone()).ok()?;
             let mut after = state.clone();
@@ -300,12 +300,6 @@ fn command(
 }
 
 /// The request has no `deployment` around its fields.
-fn with_request_fields(failure: Failure) -> Failure {
-    match failure {
-        Failure::Invalid(invalid) | Failure::Rejected(Rejection::Invalid(invalid)) => {
-            let field = invalid.field.trim_start_matches("deployment.").to_owned();
-            Invalid { field, ..invalid }.into()
-        }
-        other => other,
-    }
+fn with_request_fields(failure: ApiError) -> ApiError {
+    failure.map_invalid(|it| it.field = it.field.trim_start_matches("deployment.").to_owned())
 }

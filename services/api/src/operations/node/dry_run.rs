@@ -9,7 +9,7 @@ use bessemer_domain::{CommandBody, Invalid, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::preview_changes_request::change::Request;
 use bessemer_proto::v1::preview_changes_response::Outcome;
-use bessemer_wire::{Failure, port};
+use bessemer_wire::{ApiError, port};
 
 use super::order::{self, Target};
 use super::{Api, Caller, Freshness, Requester};
@@ -25,7 +25,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::PreviewChangesRequest,
-    ) -> Result<v1::PreviewChangesResponse, Failure> {
+    ) -> Result<v1::PreviewChangesResponse, ApiError> {
         if request.changes.len() > CHANGES_MAX {
             return Err(Invalid::new("changes", "", format!("are more than {CHANGES_MAX}")).into());
         }
@@ -51,7 +51,7 @@ impl Api {
         requester: &Requester,
         state: &mut State,
         request: Request,
-    ) -> Result<Option<String>, Failure> {
+    ) -> Result<Option<String>, ApiError> {
         let body = match request {
             Request::CreateNode(request) => self.create_command(request)?.1,
             Request::UpdateNode(mut request) => {
@@ -89,7 +89,7 @@ impl Api {
         requester: &Requester,
         mut state: State,
         order: v1::NodeOrder,
-    ) -> Result<Option<String>, Failure> {
+    ) -> Result<Option<String>, ApiError> {
         let (action, terms) = order::parse(requester, &state, order)?;
         let reference = action.header().node;
         let node = Target::find(requester, &state, &reference)?.node;
@@ -113,10 +113,13 @@ impl Api {
     }
 
     /// The caller waits for the node's work, so a rejection for its state does not count.
-    fn try_command(&self, state: &mut State, body: CommandBody) -> Result<(), Failure> {
-        match state.apply(&self.sealed(Caller::once(String::new()), body)?).0 {
+    fn try_command(&self, state: &mut State, body: CommandBody) -> Result<(), ApiError> {
+        let command = self.sealed(Caller::once(String::new()), body)?;
+        match state.apply(&command).0 {
             Ok(_) | Err(Rejection::IllegalTransition { .. } | Rejection::Busy { .. }) => Ok(()),
-            Err(rejection) => Err(rejection.into()),
+            Err(rejection) => {
+                Err(state.try_command(&command).err().unwrap_or(rejection.into()).into())
+            }
         }
     }
 }

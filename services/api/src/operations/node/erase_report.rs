@@ -4,7 +4,7 @@ use bessemer_domain::model::erasure::ChainedReport;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::{Revision, Subject};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, erasure};
+use bessemer_wire::{ApiError, erasure};
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -17,7 +17,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetEraseReportRequest,
-    ) -> Result<v1::NodeEraseReport, Failure> {
+    ) -> Result<v1::NodeEraseReport, ApiError> {
         let project = requester.who.project();
         let state = self.state(Freshness::Latest).await?;
         let id = match request.node.parse()? {
@@ -41,7 +41,7 @@ impl Api {
             revision => format!("{}@{revision}", request.node),
         };
         let mut report = erasure::to_proto(
-            &found.ok_or_else(|| Failure::not_found("erase report of node", &name))?,
+            &found.ok_or_else(|| ApiError::not_found("erase report of node", &name))?,
         );
         report.node_id = id.to_string();
         report.cluster_id = state.cluster_id().map(|it| it.to_string()).unwrap_or_default();
@@ -56,7 +56,7 @@ impl Api {
         &self,
         node: NodeId,
         revision: u64,
-    ) -> Result<Option<ChainedReport>, Failure> {
+    ) -> Result<Option<ChainedReport>, ApiError> {
         let stored =
             self.ledger.events_after(Revision(revision - 1), 1).map_err(ledger_error::loading)?;
         let Some(stored) = stored.first().filter(|it| it.revision.0 == revision) else {

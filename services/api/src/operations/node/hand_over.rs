@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bessemer_domain::{CommandBody, Invalid};
 use bessemer_proto::{message, v1};
-use bessemer_wire::{Failure, spec};
+use bessemer_wire::{ApiError, spec};
 
 use super::removed::Holdings;
 use super::{Api, Freshness, NodeReference, Requester};
@@ -18,7 +18,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::HandOverNodesRequest,
-    ) -> Result<v1::HandOverNodesResponse, Failure> {
+    ) -> Result<v1::HandOverNodesResponse, ApiError> {
         let (caller, request) = requester.identify("hand_over_nodes", request)?;
         let count = request.nodes.len();
         if !(1..=NODES_MAX).contains(&count) {

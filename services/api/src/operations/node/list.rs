@@ -7,7 +7,7 @@ use bessemer_domain::model::selector::Selector;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_secrets::has_unsealed;
-use bessemer_wire::{Failure, filter};
+use bessemer_wire::{ApiError, filter};
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::{page, project};
@@ -17,7 +17,7 @@ impl Api {
         &self,
         request: v1::ListNodesRequest,
         who: &Who,
-    ) -> Result<v1::ListNodesResponse, Failure> {
+    ) -> Result<v1::ListNodesResponse, ApiError> {
         let size = page::size(request.page_size);
         let after = page::after(&request.page_token)?.map(NodeId::new);
         let filter = Filter::try_new(request.filter.unwrap_or_default())?;

@@ -5,10 +5,10 @@ use bessemer_domain::model::ids::{AllocationId, NodeId};
 use bessemer_domain::model::node::Node;
 use bessemer_domain::model::order::{AllocationCondition, Terms};
 use bessemer_domain::queries::warnings::{of_allocation, of_order};
-use bessemer_domain::{CommandBody, FeatureLevel, Invalid, State};
+use bessemer_domain::{Cause, CommandBody, FeatureLevel, Invalid, Refused, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
-use bessemer_wire::{Failure, plan, step};
+use bessemer_wire::{ApiError, plan, step};
 use uuid::Uuid;
 
 use super::deploy::Intent;
@@ -31,7 +31,7 @@ impl<'a> Target<'a> {
         requester: &'a Requester,
         state: &'a State,
         reference: &str,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, ApiError> {
         let node = reference.parse::<NodeReference>()?.find_for(requester.who.project(), state)?;
         Ok(Self { requester, state, node, needs_digest: false })
     }
@@ -40,7 +40,7 @@ impl<'a> Target<'a> {
         self,
         name: &str,
         has_steps: bool,
-    ) -> Result<Vec<bessemer_domain::model::node::RequestedStep>, Failure> {
+    ) -> Result<Vec<bessemer_domain::model::node::RequestedStep>, ApiError> {
         template::steps_of_runbook(
             self.state,
             self.requester.who.project(),
@@ -56,7 +56,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeOrder,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("submit_order", request)?;
         let state = self.state(Freshness::Latest).await?;
         let (action, terms) = parse(requester, &state, request)?;
@@ -69,7 +69,7 @@ impl Api {
         caller: Caller,
         action: Action,
         terms: Terms,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let state = self.state(Freshness::Latest).await?;
         let reference = action.header().node;
         let target = Target::find(requester, &state, &reference);
@@ -90,8 +90,8 @@ impl Api {
         caller: Caller,
         reference: String,
         target: Option<Target<'_>>,
-        body: Result<CommandBody, Failure>,
-    ) -> Result<v1::Node, Failure> {
+        body: Result<CommandBody, ApiError>,
+    ) -> Result<v1::Node, ApiError> {
         // The name may belong to another node by now.
         let reference = target.map_or(reference, |it| it.node.id.to_string());
         self.order_node(requester, caller, &reference, |_, _| body).await
@@ -104,7 +104,7 @@ impl Api {
         action: Action,
         mut terms: Terms,
         warnings: &mut Vec<String>,
-    ) -> Result<CommandBody, Failure> {
+    ) -> Result<CommandBody, ApiError> {
         let node = target.node.id;
         if let Some(all) = &terms.expected {
             terms.expected = Some(super::preview::own_facts(target, all)?);
@@ -239,11 +239,12 @@ fn staged(request: v1::StageImageRequest) -> v1::DeployNodeRequest {
 }
 
 /// Refuses at once what the conductor's gate would refuse.
-pub(super) fn check_holder(state: &State, id: NodeId) -> Result<(), Invalid> {
+pub(super) fn check_holder(state: &State, id: NodeId) -> Result<(), ApiError> {
     let Some((node, duplicate)) = state.node(id).zip(state.blocking_duplicate(id)) else {
         return Ok(());
     };
-    Err(Invalid::new("node", &node.label(), format!("is a duplicate: {}", duplicate.message)))
+    let reason = format!("is a duplicate: {}", duplicate.message);
+    Err(Refused::of_node(&node.label(), Cause::MachineTaken, reason).into())
 }
 
 pub(super) fn power(

@@ -5,7 +5,7 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::ProvisionState;
 use bessemer_domain::{EventRecord, Invalid, Reason, Revision, State, Subject};
 use bessemer_proto::v1;
-use bessemer_wire::Failure;
+use bessemer_wire::{ApiError, Failure};
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -25,7 +25,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::GetOperationRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let who = &requester.who;
         let state = &self.state(Freshness::Latest).await?;
         let found = operation::find(who.project(), state, &request.operation)?;
@@ -51,7 +51,7 @@ impl Api {
         state: &State,
         node: NodeId,
         operation: &v1::Operation,
-    ) -> Result<Option<v1::Node>, Failure> {
+    ) -> Result<Option<v1::Node>, ApiError> {
         let revision = Revision(operation.end_revision);
         let mut records = Vec::new();
         if !self.records_until(state, Subject::Node(node), revision, &mut records)? {
@@ -86,14 +86,14 @@ impl Api {
         reference: &NodeReference,
         revision: u64,
         who: &Who,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let revision = reached("at_revision", revision, state)?;
         let id = reference.id(state)?;
         let mut records = Vec::new();
         if !self.records_until(state, Subject::Node(id), revision, &mut records)? {
             let what = format!("the first events of node {id}");
             let first = self.ledger.dropped().revision.next().0;
-            return Err(Failure::EventsDropped { what, first });
+            return Err(Failure::EventsDropped { what, first }.into());
         }
         let mut knows_conductors = true;
         for conductor in state.conductors() {
@@ -106,7 +106,9 @@ impl Api {
             records.sort_by_key(|record| record.revision);
         }
         let past = State::of_subjects(&records);
-        let Some(node) = past.node(id) else { return Err(self.absent(id, revision, &records)?) };
+        let Some(node) = past.node(id) else {
+            return Err(self.absent(id, revision, &records)?.into());
+        };
         let is_of_earlier_owner =
             |now| View::new(who.project(), state, now).is_of_earlier_owner(revision);
         // A hand-over gives a project the history of the owner that it has replaced.
@@ -140,7 +142,7 @@ impl Api {
         subject: Subject,
         revision: Revision,
         records: &mut Vec<EventRecord>,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, ApiError> {
         let mut sequence = 0;
         loop {
             let batch = self.ledger.subject_events_after(&subject, sequence, BATCH);
@@ -168,7 +170,7 @@ impl Api {
         id: NodeId,
         revision: Revision,
         records: &[EventRecord],
-    ) -> Result<Failure, Failure> {
+    ) -> Result<ApiError, ApiError> {
         let subject = Subject::Node(id);
         let deleted = records.iter().rfind(|record| record.subject == subject);
         let reason = if let Some(deleted) = deleted {
@@ -179,7 +181,7 @@ impl Api {
                 Some(first) => {
                     format!("is before node {id} was created, at revision {}", first.revision)
                 }
-                None => return Ok(Failure::not_found("node", &id.to_string())),
+                None => return Ok(ApiError::not_found("node", &id.to_string())),
             }
         };
         Ok(Invalid::new("at_revision", &revision.to_string(), reason).into())

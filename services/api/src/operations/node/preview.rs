@@ -8,9 +8,9 @@ use bessemer_domain::model::node::Likeness;
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::queries::preview::{Preview, are_facts_of, bind, preview};
 use bessemer_domain::queries::readiness;
-use bessemer_domain::{CommandBody, FeatureLevel, Invalid, Reason, State};
+use bessemer_domain::{Cause, CommandBody, FeatureLevel, Invalid, Reason, State};
 use bessemer_proto::v1;
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 
 use super::order::{Target, parse};
 use super::{Api, Caller, Freshness, Requester};
@@ -26,7 +26,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::NodeOrder,
-    ) -> Result<v1::OrderPreview, Failure> {
+    ) -> Result<v1::OrderPreview, ApiError> {
         let state = self.state(Freshness::Latest).await?;
         let (action, terms) = parse(requester, &state, request)?;
         let target = Target {
@@ -49,7 +49,7 @@ impl Api {
         requester: &Requester,
         state: &State,
         mut preview: Preview,
-    ) -> Result<v1::OrderPreview, Failure> {
+    ) -> Result<v1::OrderPreview, ApiError> {
         let target = Target::find(requester, state, &preview.node.id.to_string())?;
         let node = target.node;
         for plan in &preview.plans {
@@ -81,7 +81,7 @@ impl Api {
     async fn confirm_machine(
         &self,
         Target { state, node, .. }: Target<'_>,
-    ) -> Result<Option<String>, Invalid> {
+    ) -> Result<Option<String>, ApiError> {
         let recorded = &node.machine.identity;
         if recorded.uuid.is_none() && recorded.serials.is_empty() {
             return Ok(None);
@@ -109,15 +109,18 @@ impl Api {
 pub(super) fn own_facts(
     Target { state, node, .. }: Target<'_>,
     all: &str,
-) -> Result<String, Invalid> {
+) -> Result<String, ApiError> {
     if state.feature_level() < FeatureLevel::BINDS_ORDERS {
         return Err(Invalid::new(
             "expected_facts",
             "",
             "needs all members and conductors upgraded",
-        ));
+        )
+        .into());
     }
     let own = all.split(',').map(str::trim).find(|facts| are_facts_of(facts, node.id));
     let reason = || format!("has no preview of node {}; preview it again", node.label());
-    own.map(str::to_owned).ok_or_else(|| Invalid::new("expected_facts", "", reason()))
+    own.map(str::to_owned).ok_or_else(|| {
+        ApiError::from(Invalid::new("expected_facts", "", reason())).because(Cause::PreviewOutdated)
+    })
 }

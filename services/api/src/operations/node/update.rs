@@ -7,7 +7,7 @@ use bessemer_domain::model::node::{FieldChange, Node, NodeSpec};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::{CommandBody, FeatureLevel, Rejection, State};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, spec};
+use bessemer_wire::{ApiError, spec};
 
 use super::removed::Holdings;
 use super::{Api, Freshness, Requester, expected, known, order};
@@ -21,7 +21,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::UpdateNodeRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, mut request) = requester.identify("update_node", request)?;
         self.confirm_site().await?;
         self.fill_in(request.spec.get_or_insert_default());
@@ -70,7 +70,7 @@ impl Api {
         node: NodeId,
         request: &v1::UpdateNodeRequest,
         current: &NodeSpec,
-    ) -> Result<Vec<FieldChange>, Failure> {
+    ) -> Result<Vec<FieldChange>, ApiError> {
         if names(request, AUTOMATIC_LESSEE) {
             let mut others = request.clone();
             let paths = &mut others.update_mask.get_or_insert_default().paths;

@@ -11,7 +11,7 @@ use bessemer_domain::model::node::Node;
 use bessemer_domain::model::resource::Spec;
 use bessemer_domain::{CommandBody, FeatureLevel, Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 use uuid::Uuid;
 
 use super::order::Target;
@@ -29,7 +29,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::AttachVifRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("attach_vif", request)?;
         let state = self.state(Freshness::Latest).await?;
         let mut reference = request.node.clone();
@@ -50,7 +50,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::DetachVifRequest,
-    ) -> Result<v1::Node, Failure> {
+    ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("detach_vif", request)?;
         let body = |_: &State, node| Ok(CommandBody::DetachVif { node, id: vif_id(&request.vif)? });
         let node = self.mutate(caller, &request.node, Freshness::Any, body).await?;
@@ -62,7 +62,7 @@ impl Api {
         &self,
         Target { requester, state, node, .. }: Target<'_>,
         request: &v1::AttachVifRequest,
-    ) -> Result<CommandBody, Failure> {
+    ) -> Result<CommandBody, ApiError> {
         if !request.port.is_empty() && !request.portgroup.is_empty() {
             return Err(Invalid::new("portgroup", &request.portgroup, "excludes `port`").into());
         }
@@ -93,7 +93,7 @@ impl Api {
     }
 
     /// Waits for the move that the change has started on a deployed node.
-    async fn until_moved(&self, id: NodeId, vif: &str, change: &str) -> Result<(), Failure> {
+    async fn until_moved(&self, id: NodeId, vif: &str, change: &str) -> Result<(), ApiError> {
         let is_moving = |state: &State| {
             state.attachment(id).due_move().is_some()
                 && state.node(id).is_some_and(|node| node.maintenance.is_none())
@@ -137,10 +137,10 @@ fn part_of<S: Spec>(
     node: &Node,
     all: &Resources<S>,
     reference: &str,
-) -> Result<Option<S::Id>, Failure> {
+) -> Result<Option<S::Id>, ApiError> {
     if reference.is_empty() {
         return Ok(None);
     }
     let found = resource::find(all, reference).ok().filter(|it| it.spec.node() == Some(node.id));
-    Ok(Some(found.ok_or_else(|| Failure::not_found(S::KIND, reference))?.id))
+    Ok(Some(found.ok_or_else(|| ApiError::not_found(S::KIND, reference))?.id))
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bessemer_domain::model::site::{Site, SiteCommand};
 use bessemer_domain::{CommandBody, FeatureLevel, Invalid, State};
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 
 pub(crate) use self::tokens::LedgerRules;
 use super::api::{Api, Freshness};
@@ -34,13 +34,13 @@ impl Api {
         self.ledger.look(|state| Arc::clone(state.site()))
     }
 
-    async fn latest_site(&self) -> Result<Arc<Site>, Failure> {
+    async fn latest_site(&self) -> Result<Arc<Site>, ApiError> {
         self.look(Freshness::Latest, |state| Arc::clone(state.site())).await
     }
 
     /// Makes sure that this member's settings and tokens are recent, before a command depends on
     /// them.
-    pub(crate) async fn confirm_site(&self) -> Result<(), Failure> {
+    pub(crate) async fn confirm_site(&self) -> Result<(), ApiError> {
         if !self.ledger.is_fresh_within(STALENESS_MAX) {
             self.look(Freshness::Latest, |_| ()).await?;
         }
@@ -73,14 +73,14 @@ impl Api {
         &self,
         caller: Caller,
         change: SiteCommand,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ApiError> {
         self.submit(caller, CommandBody::ChangeSite { changes: vec![change] }).await?;
         self.refresh_access();
         Ok(())
     }
 
     /// Submits this member's observations, if there are any.
-    pub(crate) async fn report_site(&self, changes: Vec<SiteCommand>) -> Result<(), Failure> {
+    pub(crate) async fn report_site(&self, changes: Vec<SiteCommand>) -> Result<(), ApiError> {
         if !changes.is_empty() {
             self.submit(self.own_caller(), CommandBody::ChangeSite { changes }).await?;
         }

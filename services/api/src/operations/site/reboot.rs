@@ -6,7 +6,7 @@ use bessemer_domain::model::node::{Node, StepStatus};
 use bessemer_domain::model::site::{Host, HostState, Reboot, Service, SiteCommand, settings};
 use bessemer_domain::{CommandBody, Invalid, State, Timestamp};
 use bessemer_proto::{message, v1};
-use bessemer_wire::Failure;
+use bessemer_wire::{ApiError, Failure};
 
 use super::FREE_BYTES_MIN;
 use super::hosts::to_proto;
@@ -22,11 +22,11 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::PrepareRebootRequest,
-    ) -> Result<v1::Host, Failure> {
+    ) -> Result<v1::Host, ApiError> {
         let id = request.id;
         let site = self.latest_site().await?;
         let host =
-            site.hosts.get(&id).ok_or_else(|| Failure::not_found("host", &id.to_string()))?;
+            site.hosts.get(&id).ok_or_else(|| ApiError::not_found("host", &id.to_string()))?;
         let mut response = to_proto(id, host);
         if request.cancel {
             return self.end_reboot(requester.who.actor(), id, host).await.map(|()| response);
@@ -89,7 +89,7 @@ impl Api {
         requester: &Requester,
         id: u64,
         host: &Host,
-    ) -> Result<Reboot, Failure> {
+    ) -> Result<Reboot, ApiError> {
         let caller = || Caller::once(requester.who.actor());
         let conductor = self.recorded_conductor(id);
         let new = message!(Reboot {
@@ -101,7 +101,7 @@ impl Api {
             .filter(|it| !it.draining)
             .map(|it| CommandBody::DrainConductor { conductor: it.id, force: false });
         if let Some(drain) = drain.clone() {
-            self.ledger.look(|state| state.check(&caller().command(drain)))?;
+            self.ledger.look(|state| state.try_command(&caller().command(drain)))?;
         }
         if host.reboot.is_none() {
             self.change_site(caller(), SiteCommand::SetReboot { id, reboot: Some(new) }).await?;
@@ -142,7 +142,7 @@ impl Api {
         actor: String,
         id: u64,
         host: &Host,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ApiError> {
         let Some(reboot) = host.reboot else { return Ok(()) };
         if let Some(conductor) = self.recorded_conductor(id)
             && !reboot.was_drained
@@ -156,7 +156,7 @@ impl Api {
 }
 
 /// A voter that can lead, if the others are a quorum without this member.
-fn successor(members: &[v1::Member], id: u64) -> Result<u64, Failure> {
+fn successor(members: &[v1::Member], id: u64) -> Result<u64, ApiError> {
     let voters = members.iter().filter(|it| it.voter);
     let needed = voters.clone().count() / 2 + 1;
     let is_ready = |it: &&v1::Member| it.up == Some(true) && it.lag.is_some_and(|it| it <= LAG_MAX);
@@ -173,7 +173,7 @@ fn successor(members: &[v1::Member], id: u64) -> Result<u64, Failure> {
              loses no data, and needs no preparation"
         ),
     };
-    Err(Failure::QuorumAtRisk { up, down, message })
+    Err(Failure::QuorumAtRisk { up, down, message }.into())
 }
 
 /// A boot that another conductor has taken over still uses the URLs of the first.

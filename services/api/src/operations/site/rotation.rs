@@ -12,7 +12,7 @@ use bessemer_domain::model::site::{
     Credential, Host, HostState, Phase, Rotation, Site, SiteCommand,
 };
 use bessemer_proto::{message, v1};
-use bessemer_wire::Failure;
+use bessemer_wire::{ApiError, Failure};
 
 use super::hosts::no_hosts;
 use crate::operations::api::Api;
@@ -37,7 +37,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::RotateCredentialRequest,
-    ) -> Result<v1::RotateCredentialResponse, Failure> {
+    ) -> Result<v1::RotateCredentialResponse, ApiError> {
         let (caller, request) = requester.identify("rotate_credential", request)?;
         let credential = Credential::named(&request.credential)
             .filter(|it| *it != Credential::NatsLogin)
@@ -62,7 +62,7 @@ impl Api {
         caller: &Caller,
         credential: Credential,
         value: String,
-    ) -> Result<v1::RotateCredentialResponse, Failure> {
+    ) -> Result<v1::RotateCredentialResponse, ApiError> {
         let id = format!("k{:012x}", caller.command_id.as_uuid().as_u128() % (1 << 48));
         let site = self.latest_site().await?;
         if site.rotations.get(&credential).is_none_or(|current| current.id != id) {
@@ -99,7 +99,8 @@ impl Api {
                 let reason = waits_for.as_deref().unwrap_or("the leader");
                 return Err(Failure::ChangeUnfinished {
                     message: format!("the rotation continues, and waits for {reason}"),
-                });
+                }
+                .into());
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -205,7 +206,7 @@ impl Api {
         &self,
         credential: Credential,
         rotation: &Rotation,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ApiError> {
         let phase = match rotation.phase {
             Phase::Staged => Phase::Active,
             Phase::Active => Phase::Complete,

@@ -8,7 +8,7 @@ use bessemer_domain::model::site::settings::{self, Definition, Key};
 use bessemer_domain::model::site::{Credential, Site, SiteCommand, Source};
 use bessemer_domain::{FeatureLevel, Invalid, State};
 use bessemer_proto::{message, v1};
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 
 use crate::config::Timing;
 use crate::operations::api::{Api, Freshness};
@@ -36,7 +36,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::GetSiteSettingsRequest,
-    ) -> Result<v1::SiteSettings, Failure> {
+    ) -> Result<v1::SiteSettings, ApiError> {
         Ok(self.settings_message(&self.state(Freshness::Latest).await?))
     }
 
@@ -44,7 +44,7 @@ impl Api {
         &self,
         requester: &Requester,
         mut request: v1::UpdateSiteSettingsRequest,
-    ) -> Result<v1::SiteSettings, Failure> {
+    ) -> Result<v1::SiteSettings, ApiError> {
         // A login enters neither the log nor the request's fingerprint.
         let with_login = request
             .set

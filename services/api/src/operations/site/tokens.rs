@@ -8,7 +8,7 @@ use bessemer_access::{Identity, InvalidIdentity, RuleSource, SiteRules, TokenEnt
 use bessemer_domain::model::site::{Grant, JoinToken, Site, SiteCommand, Token};
 use bessemer_domain::{Invalid, Timestamp};
 use bessemer_proto::{message, v1};
-use bessemer_wire::{Failure, time};
+use bessemer_wire::{ApiError, Failure, time};
 use futures::future::BoxFuture;
 
 use super::parse_hash;
@@ -20,7 +20,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::IssueTokenRequest,
-    ) -> Result<v1::AccessTokens, Failure> {
+    ) -> Result<v1::AccessTokens, ApiError> {
         let (caller, request) = requester.identify("issue_token", request)?;
         if !self.transport.is_secure() {
             return Err(
@@ -52,7 +52,7 @@ impl Api {
         &self,
         _requester: &Requester,
         _request: v1::ListTokensRequest,
-    ) -> Result<v1::AccessTokens, Failure> {
+    ) -> Result<v1::AccessTokens, ApiError> {
         let site = self.latest_site().await?;
         let mut tokens = list(&site.tokens);
         tokens.join_tokens.extend(site.join_tokens.iter().map(|it| join_to_proto(&site, it)));
@@ -63,7 +63,7 @@ impl Api {
         &self,
         requester: &Requester,
         request: v1::RevokeTokenRequest,
-    ) -> Result<v1::AccessTokens, Failure> {
+    ) -> Result<v1::AccessTokens, ApiError> {
         let (caller, mut request) = requester.identify("revoke_token", request)?;
         // A token that is given by mistake must not enter the log.
         let hash = bessemer_access::token_hash(&request.token);
@@ -84,7 +84,7 @@ impl Api {
             } else {
                 &request.token
             };
-            return Err(Failure::not_found("token", shown));
+            return Err(ApiError::not_found("token", shown));
         }
         self.change_site(caller, SiteCommand::RevokeToken { token: request.token.clone() }).await?;
         Ok(list(self.site().find_tokens(&request.token)))
@@ -145,7 +145,9 @@ impl RuleSource for LedgerRules {
     fn refresh(&self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async {
             let api = self.api.upgrade().ok_or(Failure::Stopping)?;
-            api.confirm_site().await?;
+            api.confirm_site()
+                .await
+                .map_err(|it| it.failure().cloned().unwrap_or(Failure::NoLeader))?;
             let mut applied = self.applied.lock().unwrap_or_else(PoisonError::into_inner);
             let site = api.site();
             if !Arc::ptr_eq(&applied, &site) {

@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use bessemer_domain::model::ids::{AllocationId, NodeId};
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::{ErrorCode, Failure};
+use bessemer_wire::{ApiError, ErrorCode};
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -86,7 +86,7 @@ impl Association {
             },
             Self::End(held) => CommandBody::DeleteAllocation { allocation: held.parse()? },
         });
-        Ok(state.check(&command).map_err(Failure::from)?)
+        Ok(state.try_command(&command).map_err(ApiError::from)?)
     }
 
     /// Creates or deletes the allocation.

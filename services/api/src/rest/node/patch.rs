@@ -6,7 +6,7 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{JsonMap, Node};
 use bessemer_domain::{CommandBody, Rejection, State};
 use bessemer_proto::v1;
-use bessemer_wire::Failure;
+use bessemer_wire::ApiError;
 use bessemer_wire::mask::MASK;
 use prost_types::FieldMask;
 use serde_json::{Map, Value, json};
@@ -92,7 +92,7 @@ impl Change {
         if let Some(node) = state.node(id).filter(|node| ![0, node.version].contains(&expected)) {
             let (node, current) = (node.label(), node.version);
             let conflict = Rejection::VersionConflict { node, expected, current };
-            return Err(Failure::from(conflict).into());
+            return Err(ApiError::from(conflict).into());
         }
         if self.is_freed() { Ok(()) } else { association.precheck(state, asked, body, id) }
     }

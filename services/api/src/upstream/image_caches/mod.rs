@@ -14,14 +14,14 @@ use bessemer_domain::process::rendezvous::preference;
 use bessemer_proto::v1;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;
 use bessemer_proto::v1::image_source_service_client::ImageSourceServiceClient;
-use bessemer_wire::{Failure, time};
+use bessemer_wire::{ApiError, Failure, time};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
 use tonic::{Code, Response, Status};
 use tonic_types::StatusExt;
 
 pub(crate) use self::connection::{Cache, Pool, is_unreachable};
-use super::{RelayError, Relayed, within};
+use super::{Relayed, within};
 
 /// Largest message taken from a cache: a list of thousands of images.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -58,7 +58,7 @@ pub(crate) struct Responses<T> {
     pub(crate) refusals: Vec<Status>,
     /// The URLs of the caches that could not be reached.
     pub(crate) unreachable: BTreeSet<String>,
-    no_cache: Failure,
+    no_cache: ApiError,
 }
 
 impl<T> Responses<T> {
@@ -133,7 +133,7 @@ impl ImageCaches {
     pub(crate) async fn describe(
         &self,
         request: &v1::DescribeSourceRequest,
-    ) -> Result<v1::DescribeSourceResponse, Failure> {
+    ) -> Result<v1::DescribeSourceResponse, ApiError> {
         let image = request.image.clone().unwrap_or_default();
         let mut last = None;
         for cache in self.in_order(&image.source) {
@@ -188,7 +188,7 @@ impl ImageCaches {
     }
 
     /// [`Self::get`] for a deployment.
-    pub(crate) async fn find(&self, name: &str) -> Result<Option<v1::Image>, Failure> {
+    pub(crate) async fn find(&self, name: &str) -> Result<Option<v1::Image>, ApiError> {
         match self.get(name).await {
             Ok(image) => Ok(Some(image)),
             Err(status) if status.code() == Code::NotFound || self.all.is_empty() => Ok(None),
@@ -201,7 +201,7 @@ impl ImageCaches {
         }
     }
 
-    pub(crate) async fn list(&self) -> Result<Vec<v1::Image>, RelayError> {
+    pub(crate) async fn list(&self) -> Result<Vec<v1::Image>, ApiError> {
         let lists = self.call_all(v1::ListImagesRequest {}, |channel, request| async move {
             service(channel).list_images(request).await
         });
@@ -213,14 +213,14 @@ impl ImageCaches {
     pub(crate) async fn verify(
         &self,
         reference: &str,
-    ) -> Result<Relayed<v1::VerifyImageResponse>, RelayError> {
+    ) -> Result<Relayed<v1::VerifyImageResponse>, ApiError> {
         let request = v1::VerifyImageRequest { image: self.get(reference).await?.manifest_digest };
         let streams = self.call_all(request, |channel, request| async move {
             service(channel).verify_image(request).await
         });
         Ok(futures::stream::iter(streams.await.all()?)
             .flatten_unordered(None)
-            .map_err(RelayError)
+            .map_err(ApiError::from)
             .boxed())
     }
 
@@ -246,9 +246,9 @@ impl ImageCaches {
         preference(source, &urls).into_iter().map(|index| &self.all[index]).collect()
     }
 
-    fn no_cache(&self, last: Option<&Status>) -> Failure {
+    fn no_cache(&self, last: Option<&Status>) -> ApiError {
         let last = last.map_or("none is configured", Status::message).to_owned();
-        Failure::NoImageCache { configured: self.all.len(), last }
+        Failure::NoImageCache { configured: self.all.len(), last }.into()
     }
 
     fn apply_pin(&self, image: &mut v1::Image) {

@@ -19,7 +19,9 @@ use crate::model::allocation::{
 use crate::model::ids::{AllocationId, NodeId, NodeName};
 use crate::model::json::JsonMap;
 use crate::model::node::{Node, ProvisionState};
-use crate::model::{FeatureLevel, HAS_ALLOCATION, Invalid, Rejection, Timestamp};
+use crate::model::{
+    Cause, Details, FeatureLevel, HAS_ALLOCATION, Invalid, Refused, Rejection, Timestamp,
+};
 
 const FAILED_PER_PROJECT_MAX: usize = 100;
 
@@ -69,7 +71,7 @@ pub(super) fn create_group(
     let group = request.membership(1).group;
     check_no_group(state, &group)?;
     if let Some(holder) = request.spec.name.as_ref().and_then(|it| state.allocation_by_name(it)) {
-        return Err(taken("name", group, format!("allocation {}", holder.id)));
+        return Err(taken("name", group, format!("allocation {}", holder.id)).into());
     }
     let common = AllocationSpec { candidate_nodes: Vec::new(), ..request.spec.clone() };
     let mut members = Vec::new();
@@ -79,8 +81,7 @@ pub(super) fn create_group(
         members.push((*id, spec, Box::new(request.membership(index + 1))));
     }
     let search = Search::new(state, &request.spec, &request.placement, own_nodes_only)?;
-    let nodes =
-        placement::choose(&search, &request.placement, members.len()).map_err(Invalid::from)?;
+    let nodes = placement::choose(&search, &request.placement, members.len())?;
     let mut events = Vec::new();
     for ((id, mut spec, membership), node) in members.into_iter().zip(nodes) {
         spec.resource_class.clone_from(&node.spec.resource_class);
@@ -132,7 +133,7 @@ pub(super) fn update(
     let before = existing(state, id)?;
     if let Some(expected) = expected_version.filter(|expected| *expected != before.version) {
         let node = format!("allocation {id}");
-        return Err(Rejection::VersionConflict { node, expected, current: before.version });
+        return Err(Rejection::VersionConflict { node, expected, current: before.version }.into());
     }
     check_name(state, id, name)?;
     let spec = AllocationSpec { name: name.cloned(), extra: extra.clone(), ..before.spec.clone() };
@@ -165,7 +166,8 @@ pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
             state: node.provision.state,
             verb: "delete of its allocation".to_owned(),
             allowed: node.provision.state.verbs(),
-        });
+        }
+        .into());
     }
     let mut events = released(node);
     if state.membership(id).is_some() && node.deployment.is_none() {
@@ -222,20 +224,30 @@ fn taken(field: &str, value: String, holder: String) -> Rejection {
     Rejection::AlreadyExists { field: field.to_owned(), value, holder }
 }
 
-fn check_backfill<'a>(node: &'a Node, spec: &AllocationSpec) -> Result<&'a Node, Rejection> {
-    let refuse = |reason: String| Err(Invalid::new("node", &node.label(), reason).into());
+fn check_backfill<'a>(node: &'a Node, spec: &AllocationSpec) -> Result<&'a Node, Refused> {
+    let refuse = |condition: &str, reason: String| {
+        let details = Details::from(Cause::NodeNotAllocatable).with("condition", condition);
+        Err(Refused::of_node(&node.label(), details, reason))
+    };
     if let Some(held) = node.allocation {
-        return refuse(format!("{HAS_ALLOCATION} {held} already"));
+        let reason = format!("{HAS_ALLOCATION} {held} already");
+        return Err(Refused::of_node(&node.label(), Cause::NodeAllocated, reason));
     }
     if node.provision.state == ProvisionState::Deleting {
-        return refuse("is being undeployed, which would end the allocation".to_owned());
+        return refuse(
+            "available",
+            "is being undeployed, which would end the allocation".to_owned(),
+        );
     }
     let class = &node.spec.resource_class;
     if !spec.resource_class.is_empty() && spec.resource_class != *class {
-        return refuse(format!("has resource class `{class}`, not `{}`", spec.resource_class));
+        return refuse(
+            "resource_class",
+            format!("has resource class `{class}`, not `{}`", spec.resource_class),
+        );
     }
     if !spec.traits.is_subset(&node.spec.traits) {
-        return refuse("does not have all the traits".to_owned());
+        return refuse("traits", "does not have all the traits".to_owned());
     }
     Ok(node)
 }

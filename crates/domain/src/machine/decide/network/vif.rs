@@ -28,7 +28,8 @@ pub(in crate::machine::decide) fn attach(
             field: "vif".to_owned(),
             value: wanted.id.clone(),
             holder: if has_it(attached) { "this node" } else { "another node" }.to_owned(),
-        });
+        }
+        .into());
     }
 
     // As in Ironic: a matching physical network first, then port groups, then ports that boot.

@@ -1,0 +1,106 @@
+//! The causes of refusals. `docs/reference/errors.md` is generated from this file.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::Remedy;
+
+macro_rules! causes {
+    ($($(#[doc = $meaning:literal])+ $variant:ident = $name:literal, $remedy:expr;)+) => {
+        /// Why a well-formed request was refused, where its released reason does not tell.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+        #[non_exhaustive]
+        pub enum Cause {
+            $($(#[doc = $meaning])+ #[serde(rename = $name)] $variant,)+
+        }
+
+        impl Cause {
+            /// The cause with this name, if this version knows it.
+            #[must_use]
+            pub fn named(name: &str) -> Option<Self> {
+                match name {
+                    $($name => Some(Self::$variant),)+
+                    _ => None,
+                }
+            }
+
+            /// The name that is stored and sent. It never changes.
+            #[must_use]
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)+
+                }
+            }
+
+            /// The request that removes it, if there is one.
+            #[must_use]
+            pub const fn remedy(self) -> Option<Remedy> {
+                match self {
+                    $(Self::$variant => $remedy,)+
+                }
+            }
+        }
+    };
+}
+
+// Outcomes store these, so a cause that `decide` gives needs a feature level.
+causes! {
+    /// The request needs a node without an allocation, and the node has one.
+    ///
+    /// Remedy: choose another node.
+    NodeAllocated = "NODE_ALLOCATED", None;
+    /// The order's allocation exists, but the node is not, or no longer, its node.
+    ///
+    /// Remedy: read the allocation, and use its node. If that has gone to another project, delete
+    /// the allocation.
+    AllocationMismatch = "ALLOCATION_MISMATCH", None;
+    /// The order's allocation has expired, was deleted, or never existed.
+    ///
+    /// Remedy: allocate again.
+    AllocationEnded = "ALLOCATION_ENDED", None;
+    /// The named node cannot be allocated. `condition` is `available`, `resource_class` or
+    /// `traits`.
+    ///
+    /// Remedy: choose another node.
+    NodeNotAllocatable = "NODE_NOT_ALLOCATABLE", None;
+    /// Too few nodes are eligible. For an allocation, `condition` leaves `found` of the `needed`.
+    ///
+    /// Remedy: retry with a new command id when more nodes are free, or relax the request.
+    NotEnoughNodes = "NOT_ENOUGH_NODES", None;
+    /// The node got another deployment while the order was checked.
+    ///
+    /// Remedy: read the node, and decide again.
+    DeploymentChanged = "DEPLOYMENT_CHANGED", Some(Remedy::ReadAgain);
+    /// The order's `expected_facts` no longer hold, or none of them is this node's.
+    ///
+    /// Remedy: preview the order again.
+    PreviewOutdated = "PREVIEW_OUTDATED", Some(Remedy::PreviewAgain);
+    /// The node is held since a restore.
+    ///
+    /// Remedy: have an operator release it, or choose another node.
+    RestoreHold = "RESTORE_HOLD", Some(Remedy::ReleaseHold);
+    /// Another system controls the node's machine.
+    ///
+    /// Remedy: take the node over, or choose another.
+    ObserveOnly = "OBSERVE_ONLY", Some(Remedy::TakeOver);
+    /// The node's disks may still have an earlier tenant's data.
+    ///
+    /// Remedy: clean the node as the message says, or choose another.
+    NodeNotCleaned = "NODE_NOT_CLEANED", None;
+    /// Another node has the same machine. `AcceptMachine` names it in `holder`.
+    ///
+    /// Remedy: correct the BMC addresses or, if the board was moved, accept the machine with
+    /// `force`.
+    MachineTaken = "MACHINE_TAKEN", Some(Remedy::TakeMachine);
+    /// The change would break the isolation of tenants' networks.
+    ///
+    /// Remedy: use another VLAN, VIF or switch port.
+    NetworkConflict = "NETWORK_CONFLICT", None;
+    /// The work would fail with the [reason](#steps-and-images) in `failure_reason`.
+    ///
+    /// Remedy: apply the remedy of that reason.
+    WouldFail = "WOULD_FAIL", None;
+    /// The id belongs to a resource that has, or had, its own history.
+    ///
+    /// Remedy: omit the id, or choose a new one.
+    IdUsed = "ID_USED", None;
+}
