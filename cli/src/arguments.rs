@@ -142,8 +142,8 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 /// Options of every mutating request.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Mutation {
-    /// Idempotency key: a retry with the same id returns the first outcome and changes nothing.
-    /// Default: a random one.
+    /// Idempotency key: a retry with the same id returns the first outcome for 10 minutes. After
+    /// that, an order is refused for as long as its operation is kept. Default: a random one.
     #[arg(long, value_name = "UUID", help_heading = "Safety")]
     command_id: Option<Uuid>,
 }

@@ -8,6 +8,9 @@ pub(crate) const fn as_command(remedy: Remedy) -> Option<&'static str> {
             "its `show` command, such as `bessemer node show`, has the current version"
         }
         Remedy::PreviewAgain => "--dry-run prints the current facts for --expect",
+        Remedy::FollowOperation => {
+            "`bessemer operation show ID --wait` has its result; a new order needs a new --command-id"
+        }
         Remedy::ReleaseHold => {
             "review `bessemer cluster holds`, then run `bessemer cluster release`"
         }

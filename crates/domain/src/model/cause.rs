@@ -103,4 +103,8 @@ causes! {
     ///
     /// Remedy: omit the id, or choose a new one.
     IdUsed = "ID_USED", None;
+    /// The command id names the kept `operation`, so this order was accepted before.
+    ///
+    /// Remedy: wait for that operation. For a new order, use a new command id.
+    OperationExists = "OPERATION_EXISTS", Some(Remedy::FollowOperation);
 }

@@ -31,6 +31,8 @@ remedies! {
     ReadAgain = "READ_AGAIN";
     /// Call `PreviewOrder`, and send its `facts` with a new command id.
     PreviewAgain = "PREVIEW_AGAIN";
+    /// Read the operation with `WaitOperation`, or send a new command id.
+    FollowOperation = "FOLLOW_OPERATION";
     /// Call `ReleaseHolds` for the node.
     ReleaseHold = "RELEASE_HOLD";
     /// Set `driver_info.observe_only` to false, once no other system controls the machine.

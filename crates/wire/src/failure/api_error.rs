@@ -180,6 +180,10 @@ impl ApiError {
                 node?,
                 self.field("holder")?
             ),
+            Cause::OperationExists => format!(
+                "an order with this id was accepted before, as operation {}; nothing was done",
+                self.field("operation")?
+            ),
             _ if self.is_shortage() => format!("no node was allocated: {}", self.failure()?),
             _ => return None,
         })

@@ -6,6 +6,7 @@ pub(super) const fn in_dashboard(remedy: Remedy) -> Option<&'static str> {
     Some(match remedy {
         Remedy::ReadAgain => "Reload the page.",
         Remedy::PreviewAgain => "Review the current preview, and confirm it.",
+        Remedy::FollowOperation => "The node's page shows its result.",
         Remedy::ReleaseHold => "Holds are released on the command line: bessemer cluster release.",
         Remedy::TakeOver => {
             "Nodes are taken over on the command line: bessemer import ironic --take-over."

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bessemer_access::{SiteToken, Who};
 use bessemer_domain::model::ids::CommandId;
-use bessemer_domain::{Command, CommandBody, Invalid, Timestamp};
+use bessemer_domain::{
+    Cause, Command, CommandBody, Details, Invalid, Refused, Rejection, State, Timestamp,
+};
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::{Mutation, REPEAT_METADATA, v1};
 use bessemer_runtime::trace::Trace;
@@ -48,6 +50,31 @@ impl Caller {
             return Ok(once);
         }
         Ok(Self { command_id: command_id.parse()?, fingerprint: 1, ..once })
+    }
+
+    /// Refuses an order whose id names a kept operation, once its outcome is forgotten. Without
+    /// the outcome's fingerprint, a success could be that of another request.
+    ///
+    /// Ironic's clients may send one request id for ever, so an id that is derived from it counts
+    /// only if the order has destroyed a system.
+    pub(crate) fn check_not_repeated(
+        &mut self,
+        state: &State,
+        is_derived: bool,
+    ) -> Result<(), Refused> {
+        let command_id = self.command_id;
+        let kept = state.operations().get(command_id);
+        let Some(kept) = kept.filter(|it| !is_derived || it.order.replaces.is_some()) else {
+            return Ok(());
+        };
+        if state.first_result(command_id, self.fingerprint).is_some() {
+            // The outcome may expire before the ledger has applied this repeat.
+            self.first_sent_at = Some(kept.started_at);
+            return Ok(());
+        }
+        let details =
+            Details::from(Cause::OperationExists).with("operation", command_id.to_string());
+        Err(Refused::new(Rejection::OutcomeForgotten { command_id }, details))
     }
 
     /// Builds the command, with the current time.

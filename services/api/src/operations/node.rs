@@ -469,11 +469,15 @@ impl Api {
     async fn order_node(
         &self,
         requester: &Requester,
-        caller: Caller,
+        mut caller: Caller,
         reference: &str,
         body: impl FnOnce(&State, NodeId) -> Result<CommandBody, ApiError>,
     ) -> Result<v1::Node, ApiError> {
         let id = caller.command_id;
+        if caller.fingerprint != 0 {
+            let check = |state: &State| caller.check_not_repeated(state, requester.has_derived_id);
+            self.look(Freshness::Latest, check).await??;
+        }
         let node = self.mutate(caller, reference, Freshness::Any, body).await?;
         self.node_with_operation(requester, node, Some(id))
     }

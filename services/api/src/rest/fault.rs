@@ -124,6 +124,7 @@ impl From<ApiError> for Fault {
         };
         let status = match error.failure() {
             _ if is_conflict(&error) => StatusCode::CONFLICT,
+            _ if error.cause() == Some(Cause::OperationExists) => StatusCode::BAD_REQUEST,
             Some(failure) => http_status(failure.code()),
             None => StatusCode::from_u16(error.http_status()).unwrap_or(StatusCode::BAD_GATEWAY),
         };

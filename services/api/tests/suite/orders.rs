@@ -100,3 +100,27 @@ async fn stale_preview_has_its_cause() {
     api.client.manage_node(verb("a")).await.unwrap();
     assert_eq!(bound("a").await, "ILLEGAL_TRANSITION/PREVIEW_OUTDATED");
 }
+
+#[tokio::test]
+async fn id_of_a_kept_operation_without_an_outcome_has_no_effect() {
+    let (api, _dir) = site().await;
+    // A rollout's turn has no outcome, as an order has none after ten minutes.
+    let deployment = Some(message!(v1::DeploymentSpec { deploy_interface: "fake".into() }));
+    let spec = Some(message!(v1::RolloutSpec { verb: "deploy".into(), deployment }));
+    api.client
+        .create_rollout(message!(v1::CreateRolloutRequest { nodes: vec!["a".into()], spec }))
+        .await
+        .unwrap();
+    let id = api.get("a").await.status.unwrap().running_operations.remove(0);
+    let revision = api.revision().await;
+
+    let expected = "OUTCOME_FORGOTTEN/OPERATION_EXISTS";
+    for node in ["a", "b", "deleted"] {
+        let mut order = deploy(node);
+        order.command_id.clone_from(&id);
+        assert_eq!(why(api.client.submit_order(order).await), expected);
+    }
+    let abort = v1::NodeVerbRequest { command_id: id, ..verb("a") };
+    assert_eq!(why(api.client.abort_node(abort).await), expected);
+    assert_eq!(api.revision().await, revision);
+}
