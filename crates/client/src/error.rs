@@ -9,10 +9,10 @@ use tonic_types::StatusExt;
 /// A call that did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A member rejected the request.
+    /// A member rejected the request, or has reported the failure of a service that it needs.
     #[error("{0}")]
     Refused(Box<Refusal>),
-    /// No member served the request before the deadline.
+    /// No member responded before the deadline, or they had no quorum.
     #[error("no answer to {operation} within {waited:?} from {}; last error: {last}", endpoints.join(", "))]
     Unreachable {
         /// The name of the method.
@@ -85,6 +85,17 @@ impl From<Status> for Error {
 /// Reasons for `UNAVAILABLE` that concern an image's source or a BMC, and not the cluster.
 const EXTERNAL_REASONS: [&str; 3] =
     ["IMAGE_SOURCE_UNREACHABLE", "IMAGE_SOURCE_CHANGED", "CONSOLE_CLOSED"];
+
+/// Reasons for `UNAVAILABLE` with which a working member reports another service.
+const UPSTREAM_REASONS: [&str; 4] =
+    ["NO_IMAGE_CACHE", "NO_CONDUCTOR_ONLINE", "CONDUCTOR_UNREACHABLE", "HARDWARE"];
+
+/// Whether a member has answered that a service behind it has failed.
+pub(crate) fn is_of_upstream(status: &Status) -> bool {
+    status.get_details_error_info().is_some_and(|it| {
+        UPSTREAM_REASONS.contains(&&*it.reason) || it.reason.starts_with("IMAGE_")
+    })
+}
 
 /// Whether a retry may succeed, at another member or later.
 pub(crate) fn is_transient(status: &Status) -> bool {

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use bessemer_proto::{REPEAT_METADATA, SLOW_METHODS};
 use bessemer_runtime::Backoff;
+use bessemer_runtime::deadline::BRIEF;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt;
 
-use crate::error::is_transient;
+use crate::error::{is_of_upstream, is_transient};
 use crate::{Client, Error};
 
 /// The timeout of one attempt. Longer than an election, so that a member can wait for one and still
@@ -24,6 +25,13 @@ const SLOW_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(150);
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
+/// Previews and probes, which report a failed service within seconds, whatever the deadline.
+const BRIEF_PREFIXES: [&str; 4] = ["preview_", "probe_", "plan_", "compare_"];
+
+pub(crate) fn attempt_timeout(operation: &str) -> Duration {
+    if SLOW_METHODS.contains(&operation) { SLOW_ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT }
+}
+
 /// The retry state of one call.
 #[derive(Debug)]
 pub(crate) struct Attempts {
@@ -31,6 +39,10 @@ pub(crate) struct Attempts {
     started: Instant,
     failures: usize,
     backoff: Backoff,
+    /// The start of the latest attempt.
+    attempted: Instant,
+    /// The latest error that a member has sent itself, unless an attempt has timed out since.
+    answer: Option<Status>,
 }
 
 impl Attempts {
@@ -39,6 +51,8 @@ impl Attempts {
             operation,
             started: Instant::now(),
             failures: 0,
+            attempted: Instant::now(),
+            answer: None,
             backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
         }
     }
@@ -47,6 +61,8 @@ impl Attempts {
     pub(crate) fn succeeded(&mut self) {
         self.started = Instant::now();
         self.failures = 0;
+        self.attempted = self.started;
+        self.answer = None;
         self.backoff.reset();
     }
 
@@ -89,10 +105,25 @@ impl Attempts {
             error = status.message(),
             "asking again"
         );
+        if status.get_details_error_info().is_some() {
+            self.answer = Some(status.clone());
+        } else if status.code() == Code::DeadlineExceeded {
+            // That attempt may have taken effect.
+            self.answer = None;
+        }
+        if let Some(answer) = self.answer.as_ref().filter(|it| is_of_upstream(it)) {
+            let is_brief = BRIEF_PREFIXES.iter().any(|it| self.operation.starts_with(it));
+            let next_end = waited + pause + self.attempted.elapsed();
+            let is_late = waited + pause >= client.deadline && (tried_all || next_end >= BRIEF);
+            if is_late || (is_brief && next_end >= BRIEF) {
+                return Err(answer.clone().into());
+            }
+        }
         // A member without a leader can use up the deadline while the others have a quorum.
         let may_give_up = server_delay.is_some() || self.failures >= members.len();
         if may_give_up && waited + pause >= client.deadline {
-            if server_delay.is_some() {
+            let status = self.answer.take().unwrap_or(status);
+            if server_delay.is_some() || is_of_upstream(&status) {
                 return Err(status.into());
             }
             return Err(Error::Unreachable {
@@ -103,6 +134,7 @@ impl Attempts {
             });
         }
         sleep(pause).await;
+        self.attempted = Instant::now();
         Ok(())
     }
 }
@@ -121,8 +153,7 @@ impl Client {
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
         let mut attempts = Attempts::new(operation);
-        let limit =
-            if SLOW_METHODS.contains(&operation) { SLOW_ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT };
+        let limit = attempt_timeout(operation);
         loop {
             let index = self.endpoints.current();
             let channel = self.endpoints.member(index).channel.clone();
@@ -130,8 +161,15 @@ impl Client {
             let answer = Box::pin(call(channel, attempts.marked(self.request(message.clone()))));
             let status = match timeout(limit, answer).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
-                Ok(Err(status)) => status,
-                Err(_elapsed) => Status::deadline_exceeded(format!("no answer within {limit:?}")),
+                // The channel enforces the same timeout, and may notice it first.
+                Ok(Err(status))
+                    if attempts.attempted.elapsed() < limit || status.code() != Code::Cancelled =>
+                {
+                    status
+                }
+                Ok(Err(_)) | Err(_) => {
+                    Status::deadline_exceeded(format!("no answer within {limit:?}"))
+                }
             };
             attempts.failed(self, index, status).await?;
         }

@@ -9,6 +9,7 @@ use tonic::Status;
 use tonic::codegen::http::uri::PathAndQuery;
 use uuid::Uuid;
 
+use crate::retry::attempt_timeout;
 use crate::{Client, Error};
 
 /// Largest message taken or sent: a page of 1,000 nodes with their inventories, and a slice of state with room to spare.
@@ -52,7 +53,8 @@ impl Client {
     ) -> BoxFuture<'_, Result<Bytes, Error>> {
         Box::pin(async move {
             check_size(request.len())?;
-            self.call(operation, Bytes::from(request), |channel, request| async move {
+            self.call(operation, Bytes::from(request), |channel, mut request| async move {
+                request.set_timeout(attempt_timeout(operation));
                 let mut grpc = service!(tonic::client::Grpc on channel);
                 let not_ready = |error| Status::unknown(format!("Service was not ready: {error}"));
                 grpc.ready().await.map_err(not_ready)?;

@@ -185,7 +185,7 @@ impl Client {
                     observe(UploadProgress { sent_bytes: offset_bytes, total_bytes: size_bytes });
                 }
                 // The link may have become slower.
-                Err(Error::Unreachable { .. }) if piece_bytes > PIECE_BYTES_MIN => {
+                Err(error) if is_unanswered(&error) && piece_bytes > PIECE_BYTES_MIN => {
                     piece_bytes = PIECE_BYTES_MIN
                 }
                 Err(error) => return Err(error.into()),
@@ -193,6 +193,10 @@ impl Client {
         }
         Ok(format!("{UPLOADS}/{upload_id}"))
     }
+}
+
+fn is_unanswered(error: &Error) -> bool {
+    matches!(error, Error::Unreachable { .. }) || error.reason() == Some("NO_IMAGE_CACHE")
 }
 
 /// With TLS, an older member denies the RPCs that it does not know.

@@ -9,6 +9,7 @@ pub mod clock;
 pub mod codec;
 pub mod config;
 pub mod contacts;
+pub mod deadline;
 pub mod disk;
 pub mod monitor;
 #[cfg(feature = "http-client")]

@@ -13,6 +13,7 @@ from .errors import (
     NodeFailed,
     Refused,
     TimedOut,
+    Unavailable,
     Unreachable,
     VerificationError,
 )
@@ -39,6 +40,7 @@ __all__ = [
     "Refused",
     "Stream",
     "TimedOut",
+    "Unavailable",
     "Unreachable",
     "VerificationError",
     "Verified",

@@ -30,6 +30,13 @@ class Unreachable(Exception):
     """No member completed the call. A change may still have taken effect."""
 
 
+class Unavailable(Refused, Unreachable):
+    """A member has answered that a service behind it has failed, such as the image caches.
+
+    It is also an `Unreachable`, because releases up to 0.3.0 raised that.
+    """
+
+
 class TimedOut(Unreachable, TimeoutError):
     """The `timeout` of a call or stream expired."""
 

@@ -5,6 +5,8 @@ import math
 import random
 import time
 
+from grpc import StatusCode
+
 from ..errors import TimedOut, Unreachable
 from .members import Members
 from .status import Failure
@@ -15,6 +17,9 @@ ATTEMPT_SECONDS = 5.0
 SLOW_ATTEMPT_SECONDS = 150.0
 PAUSE_MIN_SECONDS = 0.025
 PAUSE_MAX_SECONDS = 1.0
+# Previews and probes report a failed service within this time.
+BRIEF_SECONDS = 9.0
+_BRIEF_PREFIXES = ("Preview", "Probe", "Plan", "Compare")
 
 _log = logging.getLogger("bessemer")
 
@@ -30,10 +35,14 @@ class Attempts:
         self._retry_until = self._started + members.limit_seconds if timeout is None else math.inf
         self._failures = 0
         self._last_error = "none"
+        self._attempted = self._started
+        # The latest error that a member has sent itself.
+        self._answer: Failure | None = None
 
     def timeout(self, is_slow: bool) -> float:
         """Returns the seconds that the next attempt may take, or raises `TimedOut`."""
-        remaining = self._deadline - time.monotonic()
+        self._attempted = time.monotonic()
+        remaining = self._deadline - self._attempted
         if remaining <= 0:
             raise TimedOut(self._summary())
         return min(remaining, SLOW_ATTEMPT_SECONDS if is_slow else ATTEMPT_SECONDS)
@@ -51,14 +60,26 @@ class Attempts:
         _log.debug("%s failed at %s: %s", self._name, endpoint.url, failure.message)
         self._members.leave(endpoint)
         self._failures += 1
-        self._last_error = failure.message
+        if failure.info.reason:
+            self._answer = failure
+        self._last_error = (self._answer or failure).message
+        if failure.code is StatusCode.DEADLINE_EXCEEDED:
+            # That attempt may have taken effect.
+            self._answer = None
         now = time.monotonic()
         pause = max(self._backoff(), failure.retry_seconds or 0)
         if failure.retry_seconds is not None and now + pause >= min(self._retry_until, self._deadline):
             raise failure.refusal() from failure.cause
+        if self._answer and self._answer.is_of_upstream and self._is_last(now, pause):
+            raise self._answer.refusal() from self._answer.cause
         if self._retry_until <= now < self._deadline:
             raise Unreachable(self._summary()) from failure.cause
         await self._members.transport.sleep(max(0, min(pause, self._deadline - now)))
+
+    def _is_last(self, now: float, pause: float) -> bool:
+        next_end = now + pause + (now - self._attempted)
+        is_brief = self._name.startswith(_BRIEF_PREFIXES)
+        return self._retry_until <= now or (is_brief and next_end - self._started >= BRIEF_SECONDS)
 
     def _backoff(self) -> float:
         rounds, rest = divmod(self._failures, len(self._members.endpoints))

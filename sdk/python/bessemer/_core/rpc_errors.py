@@ -141,6 +141,10 @@ class Unreachable(errors.Unreachable, StreamError):
     pass
 
 
+class Unavailable(errors.Unavailable, StreamError):  # type: ignore[misc]
+    pass
+
+
 class TimedOut(errors.TimedOut, StreamError):
     pass
 
@@ -153,7 +157,8 @@ def convert(error: errors.Refused | errors.Unreachable | errors.ClientClosed) ->
     """Returns the same error as a `grpc.RpcError`, with the status of the last attempt."""
     converted: StreamError
     if isinstance(error, errors.Refused):
-        converted, code = Refused(error.code, str(error), error.reason, error.metadata), error.code
+        kind = Unavailable if isinstance(error, errors.Unavailable) else Refused
+        converted, code = kind(error.code, str(error), error.reason, error.metadata), error.code
     elif isinstance(error, errors.TimedOut):
         converted, code = TimedOut(*error.args), StatusCode.DEADLINE_EXCEEDED
     elif isinstance(error, errors.Unreachable):

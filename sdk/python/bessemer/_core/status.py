@@ -7,11 +7,13 @@ from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
 from google.rpc.status_pb2 import Status
 from grpc import RpcError, StatusCode
 
-from ..errors import Refused
+from ..errors import Refused, Unavailable
 from .transport import Headers
 
 # These come with UNAVAILABLE, but concern an image's source or a BMC, not the cluster.
 _EXTERNAL_REASONS = {"IMAGE_SOURCE_UNREACHABLE", "IMAGE_SOURCE_CHANGED", "CONSOLE_CLOSED"}
+# With these, a working member reports another service.
+_UPSTREAM_REASONS = {"NO_IMAGE_CACHE", "NO_CONDUCTOR_ONLINE", "CONDUCTOR_UNREACHABLE", "HARDWARE"}
 # The codes of a broken connection. A member's own errors always have a reason.
 _BROKEN = {StatusCode.UNKNOWN, StatusCode.INTERNAL, StatusCode.CANCELLED}
 
@@ -33,8 +35,14 @@ class Failure:
             return self.info.reason not in _EXTERNAL_REASONS
         return self.retry_seconds is not None or (self.code in _BROKEN and not self.info.reason)
 
+    @property
+    def is_of_upstream(self) -> bool:
+        reason = self.info.reason
+        return self.is_transient and (reason in _UPSTREAM_REASONS or reason.startswith("IMAGE_"))
+
     def refusal(self) -> Refused:
-        return Refused(self.code, self.message, self.info.reason, dict(self.info.metadata))
+        kind = Unavailable if self.is_of_upstream else Refused
+        return kind(self.code, self.message, self.info.reason, dict(self.info.metadata))
 
 
 def decode(error: RpcError) -> Failure:

@@ -4,12 +4,14 @@ use std::convert::Infallible;
 use std::future::ready;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::Request as HttpRequest;
 use axum::http::Response as HttpResponse;
 use bessemer_access::{SiteToken, Who};
-use bessemer_proto::REPEAT_METADATA;
+use bessemer_proto::{REPEAT_METADATA, SLOW_METHODS};
 use bessemer_runtime::codec::BytesCodec;
+use bessemer_runtime::deadline;
 use bessemer_runtime::trace::{self, Trace};
 use futures::future::{BoxFuture, lazy};
 use futures::stream::{BoxStream, TakeUntil, once};
@@ -18,6 +20,7 @@ use prost::bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::body::Body;
+use tonic::metadata::MetadataMap;
 use tonic::server::Grpc;
 use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -28,6 +31,7 @@ use super::decoded_size::{self, Unacceptable};
 use super::quota::{Charge, Quotas};
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
+use crate::upstream::REQUEST_TIMEOUT;
 
 /// Largest message received or sent; clients have the same limit.
 pub(super) const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -44,6 +48,11 @@ type Function<In, Out> = fn(Arc<Api>, Requester, In) -> Reply<Out>;
 /// A request up to this size cannot take much memory, whatever it holds.
 const UNCHECKED_BYTES: usize = 256;
 
+/// Previews that only gRPC offers. An operation that other front ends call sets its own deadline.
+const BRIEF_METHODS: [&str; 3] = ["compare_deployment", "plan_rollout", "preview_rollout_turn"];
+
+const OLDER_CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
+
 #[derive(Clone, Copy)]
 pub(super) enum Handler {
     Unary(Function<Bytes, Bytes>),
@@ -56,6 +65,19 @@ pub(super) struct Method {
     pub(super) request: MessageDescriptor,
     pub(super) request_bytes_max: usize,
     pub(super) handler: Handler,
+    pub(super) name: &'static str,
+}
+
+impl Method {
+    /// The time for the upstream calls of one request.
+    fn time_for(&self, metadata: &MetadataMap) -> Duration {
+        // A Rust client up to 0.3.0 states no timeout, but marks its retries.
+        let is_older = metadata.contains_key(REPEAT_METADATA) && !SLOW_METHODS.contains(&self.name);
+        let implied = is_older.then(|| deadline::before(OLDER_CLIENT_TIMEOUT));
+        let most =
+            if BRIEF_METHODS.contains(&self.name) { deadline::BRIEF } else { REQUEST_TIMEOUT };
+        deadline::of_call(metadata).or(implied).map_or(most, |it| it.min(most))
+    }
 }
 
 /// One method of one member.
@@ -87,8 +109,13 @@ async fn serve(route: Arc<Route>, request: HttpRequest) -> Result<HttpResponse<B
     let open = call.as_ref();
     let response = match route.method.handler {
         Handler::Unary(function) => {
-            let unary =
-                |request| respond_once(call.clone(), route.invoke_once(function, open, request));
+            let unary = |request: Request<Bytes>| {
+                let time = route.method.time_for(request.metadata());
+                deadline::scope(
+                    time,
+                    respond_once(call.clone(), route.invoke_once(function, open, request)),
+                )
+            };
             grpc.unary(service_fn(unary), request).await
         }
         Handler::ServerStreaming(function) => {

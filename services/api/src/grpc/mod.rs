@@ -88,19 +88,19 @@ macro_rules! methods {
     })+) => {
         fn methods() -> Vec<Method> {
             vec![$(
-                $(method(v1::$module::SERVICE_NAME, member_paths::$unary, Handler::Unary(
+                $(method(v1::$module::SERVICE_NAME, stringify!($unary), member_paths::$unary, Handler::Unary(
                     |api, requester, request| Box::pin(async move {
                         let result = api.$unary(&requester, incoming::<v1::$request>(request)?).await;
                         outgoing::<v1::$response>(Clearance::of(&requester.who), result)
                     }),
                 )),)*
-                $(method(v1::$module::SERVICE_NAME, member_paths::$streaming, Handler::ServerStreaming(
+                $(method(v1::$module::SERVICE_NAME, stringify!($streaming), member_paths::$streaming, Handler::ServerStreaming(
                     |api, requester, request| Box::pin(async move {
                         let request = incoming::<v1::$streaming_request>(request)?;
                         outgoing_stream::<v1::$item, _>(&requester, api.$streaming(&requester, request).await)
                     }),
                 )),)*
-                $(method(v1::$module::SERVICE_NAME, member_paths::$duplex, Handler::Duplex(
+                $(method(v1::$module::SERVICE_NAME, stringify!($duplex), member_paths::$duplex, Handler::Duplex(
                     |api, requester, requests| Box::pin(async move {
                         let requests = requests
                             .scan((), |(), it| ready(it.and_then(incoming::<v1::$duplex_request>).ok()));
@@ -114,7 +114,7 @@ macro_rules! methods {
 
 bessemer_proto::member_api!(methods);
 
-fn method(service: &str, path: &'static str, handler: Handler) -> Method {
+fn method(service: &str, name: &'static str, path: &'static str, handler: Handler) -> Method {
     let request_bytes_max =
         if service == LOOKUP_SERVICE { LOOKUP_BYTES_MAX } else { MESSAGE_BYTES_MAX };
     let request = MESSAGES
@@ -122,7 +122,7 @@ fn method(service: &str, path: &'static str, handler: Handler) -> Method {
         .and_then(|it| it.methods().find(|it| path.rsplit('/').next() == Some(it.name())))
         .expect("the methods are generated from the descriptors")
         .input();
-    Method { path, request, request_bytes_max, handler }
+    Method { path, request, request_bytes_max, handler, name }
 }
 
 pub(crate) fn routes(api: Arc<Api>, raft: RaftServiceServer) -> Routes {

@@ -1,8 +1,13 @@
 //! Routes, each declared once with its permission.
 
 use axum::Router;
+use axum::extract::Request;
+use axum::middleware::{self, Next};
 use axum::routing::MethodRouter;
 use bessemer_access::table::Need;
+use bessemer_runtime::deadline;
+
+use crate::upstream::REQUEST_TIMEOUT;
 
 pub(crate) struct Route<S> {
     pub(crate) method: &'static str,
@@ -25,7 +30,12 @@ macro_rules! routes {
 pub(crate) use routes;
 
 pub(crate) fn router<S: Clone + Send + Sync + 'static>(routes: Vec<Route<S>>) -> Router<S> {
-    routes.into_iter().fold(Router::new(), |router, route| router.route(route.path, route.handler))
+    let router = routes
+        .into_iter()
+        .fold(Router::new(), |router, route| router.route(route.path, route.handler));
+    router.layer(middleware::from_fn(|request: Request, next: Next| {
+        deadline::scope(REQUEST_TIMEOUT, next.run(request))
+    }))
 }
 
 /// The method, path and permission of each route.

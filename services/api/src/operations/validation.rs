@@ -13,6 +13,7 @@ use bessemer_domain::queries::access::{View, check_granted};
 use bessemer_domain::queries::readiness;
 use bessemer_hardware::HardwareError;
 use bessemer_proto::v1;
+use bessemer_runtime::deadline;
 use bessemer_secrets::KeyRing;
 use bessemer_wire::{deployment, redact};
 
@@ -118,7 +119,8 @@ impl Api {
         node: &Node,
         given: v1::DeploymentSpec,
     ) -> Result<(), String> {
-        let checked = self.check_request(requester, state, Purpose::Deploy(node), given).await;
+        let checked = self.check_request(requester, state, Purpose::Deploy(node), given);
+        let checked = deadline::scope(deadline::BRIEF, checked).await;
         let Checked { spec, image, .. } = checked.map_err(|it| it.to_string())?;
         check_accepted(state, node, &spec)?;
         let project = requester.who.project();

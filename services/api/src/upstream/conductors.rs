@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{Node, SystemIdentity};
+use bessemer_domain::{Invalid, Reason};
 use bessemer_proto::v1::DescribeVifRequest;
 use bessemer_proto::v1::conductor_bmc_service_client::ConductorBmcServiceClient;
 use bessemer_proto::v1::conductor_console_service_client::ConductorConsoleServiceClient;
@@ -15,16 +15,15 @@ use bessemer_proto::v1::{
     ProbeBmcResponse, ProbeObservedNodesRequest, ReadLogsRequest, ReadLogsResponse,
     RelayHeartbeatRequest, RelayInventoryRequest,
 };
-use bessemer_runtime::chain;
 use bessemer_runtime::tls::Transport;
+use bessemer_runtime::{chain, deadline};
 use bessemer_wire::{ApiError, Failure};
 use futures::{Stream, StreamExt, TryStreamExt};
-use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use tonic_types::StatusExt;
 
-use super::Relayed;
+use super::{Relayed, within};
 
 /// Clients try another member after five seconds.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -57,11 +56,14 @@ where
         let channel = bessemer_session::connect(transport, address).await;
         request(channel.map_err(|error| Status::unavailable(chain(&error)))?).await
     };
-    let late = |_| Status::deadline_exceeded(format!("no answer within {} s", limit.as_secs()));
-    Ok(timeout(limit, call).await.map_err(late)??.into_inner())
+    Ok(within(limit, call).await?.into_inner())
 }
 
+/// The error of the BMC if the conductor reports one, and otherwise that of the connection.
 fn unreachable(status: &Status, address: &str) -> ApiError {
+    if status.get_details_error_info().is_some_and(|it| it.reason == Reason::Hardware.as_str()) {
+        return status.clone().into();
+    }
     let reason =
         if status.message().is_empty() { status.code().description() } else { status.message() };
     Failure::ConductorUnreachable { address: address.to_owned(), reason: reason.to_owned() }.into()
@@ -160,7 +162,9 @@ pub(crate) async fn call_vendor_method(
 ) -> Result<String, ApiError> {
     let method = request.method.clone();
     let relay = |channel| async move {
-        ConductorBmcServiceClient::new(channel).call_vendor_method(request).await
+        ConductorBmcServiceClient::new(channel)
+            .call_vendor_method(deadline::request(request, VENDOR_TIMEOUT))
+            .await
     };
     match call(transport, address, VENDOR_TIMEOUT, relay).await {
         Ok(response) => Ok(response.result),
@@ -188,7 +192,7 @@ pub(crate) async fn probe(
         .into()),
         Code::DeadlineExceeded => {
             let mut response = ProbeBmcResponse::default();
-            response.error = format!("reading the BMC took more than {PROBE_TIMEOUT:?}");
+            response.error = format!("the BMC was not read in time: {}", status.message());
             Ok(response)
         }
         _ => Err(unreachable(&status, address)),
@@ -203,8 +207,11 @@ pub(crate) async fn identify(
 ) -> Result<SystemIdentity, ApiError> {
     let mut request = IdentifyRequest::default();
     request.node_id = node.id.to_string();
-    let relay =
-        |channel| async move { ConductorBmcServiceClient::new(channel).identify(request).await };
+    let relay = |channel| async move {
+        ConductorBmcServiceClient::new(channel)
+            .identify(deadline::request(request, VENDOR_TIMEOUT))
+            .await
+    };
     match call(transport, address, VENDOR_TIMEOUT, relay).await {
         Ok(found) => Ok(SystemIdentity::new(&found.system_uuid, &found.serial_numbers)),
         Err(status) if status.code() == Code::InvalidArgument => {
@@ -223,7 +230,9 @@ pub(crate) async fn describe_vif(
 ) -> Result<DescribeVifResponse, ApiError> {
     let vif = request.vif.clone();
     let relay = |channel| async move {
-        ConductorBmcServiceClient::new(channel).describe_vif(request).await
+        ConductorBmcServiceClient::new(channel)
+            .describe_vif(deadline::request(request, VENDOR_TIMEOUT))
+            .await
     };
     match call(transport, address, VENDOR_TIMEOUT, relay).await {
         Ok(found) => Ok(found),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bessemer_proto::VERSION_METADATA;
+use bessemer_runtime::deadline;
 use bessemer_runtime::tls::Transport;
 use bessemer_wire::ApiError;
 use tonic::Status;
@@ -21,7 +22,8 @@ pub(crate) async fn read(transport: &Transport, url: &str) -> Result<String, Api
         HealthClient::new(transport.channel(&endpoint)).check(HealthCheckRequest::default()).await
     };
     let timed_out = |_| Status::deadline_exceeded(format!("no response within {TIMEOUT:?}"));
-    let response = tokio::time::timeout(TIMEOUT, check).await.map_err(timed_out)??;
+    let response =
+        tokio::time::timeout(deadline::limit(TIMEOUT), check).await.map_err(timed_out)??;
     let version = response.metadata().get(VERSION_METADATA).and_then(|it| it.to_str().ok());
     Ok(version.unwrap_or(UNREPORTED).to_owned())
 }

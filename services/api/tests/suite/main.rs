@@ -23,3 +23,4 @@ mod rest;
 mod restart;
 mod rollouts;
 mod templates;
+mod upstream;

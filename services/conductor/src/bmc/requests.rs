@@ -1,7 +1,9 @@
 //! Serves the members' requests that need no claim: probes, sensors, subscriptions and VIFs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use bessemer_domain::Reason;
 use bessemer_domain::model::node::{JsonMap, Node};
 use bessemer_hardware::Subscriptions;
 use bessemer_hardware::redfish::{Redfish, Timeouts};
@@ -13,10 +15,11 @@ use bessemer_proto::v1::{
 use bessemer_proto::v1::{
     DescribeVifRequest, DescribeVifResponse, ProbeObservedNodesRequest, ProbeObservedNodesResponse,
 };
-use bessemer_runtime::chain;
-use bessemer_wire::{Failure, json};
+use bessemer_runtime::{chain, deadline};
+use bessemer_wire::{ERROR_DOMAIN, Failure, json};
 use serde_json::Value;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
+use tonic_types::{ErrorDetails, StatusExt};
 
 use super::gate::Gate;
 use super::observed::ObservedNodes;
@@ -90,6 +93,7 @@ impl ConductorBmcService for BmcRequests {
         &self,
         request: Request<CallVendorMethodRequest>,
     ) -> Result<Response<CallVendorMethodResponse>, Status> {
+        let limit = deadline::of_call(request.metadata());
         let request = request.into_inner();
         let node = self.node(&request.node_id)?;
         let mut arguments: JsonMap = serde_json::from_str(&request.arguments).unwrap_or_default();
@@ -100,13 +104,13 @@ impl ConductorBmcService for BmcRequests {
                 && value.as_array().is_none_or(|items| !items.is_empty())
         });
         let operation = operation(&request.method, &arguments).map_err(Status::invalid_argument)?;
-        match async { self.gate.bmc(node.id, Epoch(node.epoch()))?.subscriptions(operation).await }
-            .await
-        {
+        let call =
+            async { self.gate.bmc(node.id, Epoch(node.epoch()))?.subscriptions(operation).await };
+        match in_time(limit, "the BMC", bmc_unavailable, call).await? {
             Ok(result) => {
                 Ok(Response::new(CallVendorMethodResponse { result: result.to_string() }))
             }
-            Err(error) if error.is_retryable() => Err(Status::unavailable(chain(&error))),
+            Err(error) if error.is_retryable() => Err(bmc_unavailable(chain(&error))),
             Err(error) => Err(Status::invalid_argument(chain(&error))),
         }
     }
@@ -115,13 +119,15 @@ impl ConductorBmcService for BmcRequests {
         &self,
         request: Request<DescribeVifRequest>,
     ) -> Result<Response<DescribeVifResponse>, Status> {
+        let limit = deadline::of_call(request.metadata());
         let request = request.into_inner();
         let node = self.node(&request.node_id)?;
         let call = Call::new(&self.gate.cluster, &node, Epoch(node.epoch()))
             .ok_or_else(|| Status::unavailable("the node's network interface has just changed"))?;
         let described = self.networks.neutron.describe_vif(&call, &request.vif, &request.project);
         let mut response = DescribeVifResponse::default();
-        let found = described.await.map_err(|error| match error {
+        let described = in_time(limit, "Neutron", Status::failed_precondition, described).await?;
+        let found = described.map_err(|error| match error {
             NetworkError::Invalid(problem) => Status::invalid_argument(problem.message),
             error => Status::failed_precondition(error.to_string()),
         })?;
@@ -136,12 +142,31 @@ impl ConductorBmcService for BmcRequests {
     ) -> Result<Response<IdentifyResponse>, Status> {
         let node = self.node(&request.get_ref().node_id)?;
         let read = async { self.gate.bmc(node.id, Epoch(node.epoch()))?.system_info().await };
-        let info = read.await.map_err(|error| Status::invalid_argument(chain(&error)))?;
+        let limit = deadline::of_call(request.metadata());
+        let read = in_time(limit, "the BMC", bmc_unavailable, read).await?;
+        let info = read.map_err(|error| Status::invalid_argument(chain(&error)))?;
         let mut response = IdentifyResponse::default();
         response.system_uuid = info.uuid;
         response.serial_numbers = info.serials;
         Ok(Response::new(response))
     }
+}
+
+/// Names a silent peer before the member gives up, and would blame this conductor.
+async fn in_time<T>(
+    limit: Option<Duration>,
+    peer: &str,
+    error: fn(String) -> Status,
+    call: impl Future<Output = T>,
+) -> Result<T, Status> {
+    let limit = limit.unwrap_or(Duration::MAX);
+    let result = tokio::time::timeout(limit, Box::pin(call)).await;
+    result.map_err(|_| error(format!("{peer} has not responded within {limit:.1?}")))
+}
+
+fn bmc_unavailable(message: String) -> Status {
+    let details = ErrorDetails::with_error_info(Reason::Hardware.as_str(), ERROR_DOMAIN, []);
+    Status::with_error_details(Code::Unavailable, message, details)
 }
 
 fn operation<'a>(method: &str, arguments: &'a JsonMap) -> Result<Subscriptions<'a>, String> {

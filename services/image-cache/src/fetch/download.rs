@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bessemer_image::permit::masked;
+use bessemer_runtime::deadline;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -160,8 +161,9 @@ impl Download {
                 continue;
             };
             let asked = Instant::now();
-            let next = tokio::time::timeout(self.origins.timeout(), body.next()).await;
-            if next.is_err() && self.attempts == MAX_ATTEMPTS {
+            let limit = deadline::limit(self.origins.timeout());
+            let next = tokio::time::timeout(limit, body.next()).await;
+            if next.is_err() && !self.may_retry() {
                 return Err(self.origins.timed_out().of_source(&self.url));
             }
             match next.map_or(Some(Err(())), |next| next.map(|piece| piece.map_err(drop))) {
@@ -185,7 +187,7 @@ impl Download {
                 None if self.total_bytes.is_none_or(|total| total == self.position_bytes) => {
                     return Ok(None);
                 }
-                None | Some(Err(_)) if self.attempts == MAX_ATTEMPTS => return Err(self.cut()),
+                None | Some(Err(_)) if !self.may_retry() => return Err(self.cut()),
                 None | Some(Err(_)) => {
                     let position_bytes = self.position_bytes;
                     let url = masked(self.url.as_str());
@@ -202,20 +204,27 @@ impl Download {
         piece.split_off(skipped as usize)
     }
 
+    /// The pause after a failed attempt.
+    fn pause(&self) -> Duration {
+        (FIRST_PAUSE * 2_u32.pow(self.attempts.saturating_sub(1))).max(self.retry_after)
+    }
+
+    fn may_retry(&self) -> bool {
+        self.attempts < MAX_ATTEMPTS && deadline::allows(self.pause())
+    }
+
     /// Requests the remaining bytes, with retries.
     async fn reconnect(&mut self) -> Result<(), PrepareError> {
         loop {
-            if let Some(earlier) = self.attempts.checked_sub(1) {
-                tokio::time::sleep(
-                    (FIRST_PAUSE * 2_u32.pow(earlier)).max(std::mem::take(&mut self.retry_after)),
-                )
-                .await;
+            if self.attempts > 0 {
+                tokio::time::sleep(self.pause()).await;
+                self.retry_after = Duration::ZERO;
             }
             self.attempts += 1;
             match self.request().await {
                 Ok(()) => return Ok(()),
                 Err(AttemptError::Permanent(error)) => return Err(error),
-                Err(AttemptError::Transient(error)) if self.attempts == MAX_ATTEMPTS => {
+                Err(AttemptError::Transient(error)) if !self.may_retry() => {
                     return Err(error);
                 }
                 Err(AttemptError::Transient(error)) => {
@@ -362,11 +371,14 @@ pub(crate) async fn with_retries<T, F: Future<Output = Result<T, FetchError>>>(
     request: impl Fn() -> F,
 ) -> Result<T, FetchError> {
     for attempt in 0..MAX_ATTEMPTS - 1 {
+        let pause = FIRST_PAUSE * 2_u32.pow(attempt);
         match request().await {
-            Err(FetchError::Transient(error)) => tracing::info!(error, "request failed, retrying"),
+            Err(FetchError::Transient(error)) if deadline::allows(pause) => {
+                tracing::info!(error, "request failed, retrying")
+            }
             result => return result,
         }
-        tokio::time::sleep(FIRST_PAUSE * 2_u32.pow(attempt)).await;
+        tokio::time::sleep(pause).await;
     }
     request().await
 }

@@ -6,6 +6,9 @@ use http::StatusCode;
 
 use crate::error::PrepareError;
 
+const PROXY_NOTE: &str =
+    "the image cache uses http.proxy and http.no_proxy, and ignores proxy environment variables";
+
 /// A failed request, with a message for the user.
 #[derive(Debug)]
 pub(crate) enum FetchError {
@@ -15,6 +18,11 @@ pub(crate) enum FetchError {
 }
 
 impl FetchError {
+    /// The server was silent or slow until the deadline of the cache's caller.
+    pub(crate) fn past_deadline() -> Self {
+        Self::Transient(format!("no complete response in time ({PROXY_NOTE})"))
+    }
+
     /// An unexpected status from `server`.
     pub(crate) fn of_status(server: &str, status: StatusCode) -> Self {
         let message = format!("{server} returned {status}");
@@ -48,10 +56,7 @@ impl From<reqwest::Error> for FetchError {
                  authority must be in the image cache's http.ca_file"
             ))
         } else if is_connect {
-            Self::Transient(format!(
-                "{message} (the image cache uses http.proxy and http.no_proxy, and ignores proxy \
-                 environment variables)"
-            ))
+            Self::Transient(format!("{message} ({PROXY_NOTE})"))
         } else {
             Self::Transient(message)
         }

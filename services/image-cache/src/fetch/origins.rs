@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use bessemer_runtime::deadline;
 use bessemer_runtime::tls::{client_with, public_verifier};
 use http::{HeaderMap, StatusCode, header};
 use reqwest::redirect::Policy;
@@ -216,10 +217,15 @@ impl Origins {
         &self,
         request: impl Future<Output = Result<T, FetchError>>,
     ) -> Result<T, FetchError> {
-        tokio::time::timeout(self.timeout(), request).await.map_err(|_| self.timed_out())?
+        tokio::time::timeout(deadline::limit(self.timeout()), request)
+            .await
+            .map_err(|_| self.timed_out())?
     }
 
     pub(crate) fn timed_out(&self) -> FetchError {
+        if !deadline::allows(Duration::ZERO) {
+            return FetchError::past_deadline();
+        }
         FetchError::Transient(format!(
             "no response within {} s, which is the site setting image_source_timeout_seconds",
             self.timeout().as_secs()

@@ -2,20 +2,24 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bessemer_image::digest::{Algorithm, Digest, Hasher};
 use bessemer_proto::v1::image_source_service_server::ImageSourceService;
 use bessemer_proto::{message, v1};
+use bessemer_runtime::deadline;
 use tonic::{Request, Response, Status};
 
 use crate::access::Access;
 use crate::cache::Shared;
 use crate::error::PrepareError;
-use crate::fetch::{open_source, with_retries};
+use crate::fetch::{FetchError, open_source, with_retries};
 use crate::prepare::hash_file;
 use crate::registry::{self, PullSecret, is_bootable_container};
 use crate::request::{self, Checksum, Source};
 use crate::resolve;
+
+const GRACE: Duration = Duration::from_millis(20);
 
 /// The gRPC service.
 pub(crate) struct Sources(pub(crate) Arc<Shared>);
@@ -27,14 +31,27 @@ impl ImageSourceService for Sources {
         &self,
         request: Request<v1::DescribeSourceRequest>,
     ) -> Result<Response<v1::DescribeSourceResponse>, Status> {
-        self.describe(request.into_inner())
-            .await
-            .map(Response::new)
-            .map_err(|error| error.to_status())
+        let described = match deadline::of_call(request.metadata()) {
+            Some(time) => self.describe_within(time, request.into_inner()).await,
+            None => self.describe(request.into_inner()).await,
+        };
+        described.map(Response::new).map_err(|error| error.to_status())
     }
 }
 
 impl Sources {
+    /// A request that times out names its own URL. The outer timeout ends a response that trickles.
+    async fn describe_within(
+        &self,
+        time: Duration,
+        asked: v1::DescribeSourceRequest,
+    ) -> Result<v1::DescribeSourceResponse, PrepareError> {
+        let source = asked.image.as_ref().map(|it| it.source.clone()).unwrap_or_default();
+        let described = deadline::scope(time, self.describe(asked));
+        let described = tokio::time::timeout(time + GRACE, described).await;
+        described.map_err(|_| FetchError::past_deadline().of_source(source))?
+    }
+
     async fn describe(
         &self,
         asked: v1::DescribeSourceRequest,

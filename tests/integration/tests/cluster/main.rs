@@ -69,6 +69,7 @@ mod tls;
 mod trace;
 mod turns;
 mod uploads;
+mod upstream;
 mod vendors;
 mod verbs;
 mod versions;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bessemer_domain::model::node::{Deployment, ImageChecksum, Node};
 use bessemer_proto::v1;
+use bessemer_runtime::deadline;
 use bessemer_secrets::registry_login;
 use bessemer_wire::deployment::image_spec_to_proto;
 
@@ -45,8 +46,8 @@ impl Api {
             ..Default::default()
         };
         let caches = self.image_caches();
-        let described = tokio::time::timeout(TIMEOUT, caches.describe(&request)).await;
-        let finding = match described.ok().and_then(|it| it.ok()?.has_changed) {
+        let described = deadline::scope(TIMEOUT, caches.describe(&request)).await;
+        let finding = match described.ok().and_then(|it| it.has_changed) {
             Some(false) => return None,
             Some(true) => format!("{change}; the rebuild installs the previous content"),
             None => format!(

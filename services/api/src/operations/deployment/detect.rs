@@ -1,7 +1,5 @@
 //! Chooses between `bootc` and `direct` for an `oci://` source, which only its registry can tell.
 
-use std::time::Duration;
-
 use bessemer_domain::model::node::DeployInterface::{Autodetect, Bootc};
 use bessemer_domain::model::node::{Architecture, ImageDownloadSource, Node};
 use bessemer_proto::v1;
@@ -10,10 +8,6 @@ use bessemer_secrets::registry_login;
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
 use crate::operations::instance_info::bootc_options;
-
-/// A client that repeats its request may have timed out here, and would then blame the cluster for
-/// a busy registry.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Api {
     /// Sets the interface to `bootc` if it was left open and the source is a container. If the
@@ -44,9 +38,7 @@ impl Api {
             architecture: node.architecture().unwrap_or(Architecture::Amd64).as_str().to_owned(),
             ..Default::default()
         };
-        let limit = if requester.retry_delay.is_some() { RETRY_TIMEOUT } else { Duration::MAX };
-        let described = tokio::time::timeout(limit, self.image_caches().describe(&request)).await;
-        if described.is_ok_and(|it| it.is_ok_and(|it| it.is_container)) {
+        if self.image_caches().describe(&request).await.is_ok_and(|it| it.is_container) {
             Bootc.as_str().clone_into(&mut given.deploy_interface);
             // The node's or the site's default is for disk images.
             if given.image_download_source.is_empty() || requester.expects_ironic {

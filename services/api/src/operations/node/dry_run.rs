@@ -9,6 +9,7 @@ use bessemer_domain::{CommandBody, Invalid, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::preview_changes_request::change::Request;
 use bessemer_proto::v1::preview_changes_response::Outcome;
+use bessemer_runtime::deadline;
 use bessemer_wire::{ApiError, port};
 
 use super::order::{self, Target};
@@ -34,7 +35,8 @@ impl Api {
         for change in request.changes {
             let request =
                 change.request.ok_or_else(|| Invalid::new("request", "", "is required"))?;
-            outcomes.push(match Box::pin(self.try_change(requester, &mut state, request)).await {
+            let trial = self.try_change(requester, &mut state, request);
+            outcomes.push(match deadline::scope(deadline::BRIEF, trial).await {
                 Ok(warning) => {
                     Outcome { warnings: warning.into_iter().collect(), ..Outcome::default() }
                 }

@@ -8,6 +8,7 @@ use bessemer_domain::queries::warnings::{of_allocation, of_order};
 use bessemer_domain::{Cause, CommandBody, FeatureLevel, Invalid, Refused, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
+use bessemer_runtime::deadline;
 use bessemer_wire::{ApiError, plan, step};
 use uuid::Uuid;
 
@@ -75,7 +76,8 @@ impl Api {
         let target = Target::find(requester, &state, &reference);
         let mut warnings = Vec::new();
         let body = async {
-            Box::pin(self.command_for(target.clone()?, action, terms, &mut warnings)).await
+            let command = self.command_for(target.clone()?, action, terms, &mut warnings);
+            deadline::scope(deadline::BRIEF, command).await
         }
         .await;
         let node = self.commit_order(requester, caller, reference, target.ok(), body).await?;

@@ -1,7 +1,5 @@
 //! Previews an order.
 
-use std::time::Duration;
-
 use bessemer_domain::machine::rules::identity::{describe_change, describe_unknown};
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::Likeness;
@@ -10,6 +8,7 @@ use bessemer_domain::queries::preview::{Preview, are_facts_of, bind, preview};
 use bessemer_domain::queries::readiness;
 use bessemer_domain::{Cause, CommandBody, FeatureLevel, Invalid, Reason, State};
 use bessemer_proto::v1;
+use bessemer_runtime::deadline;
 use bessemer_wire::ApiError;
 
 use super::order::{Target, parse};
@@ -19,7 +18,7 @@ use crate::operations::lookup::conductor_address;
 use crate::operations::project;
 use crate::upstream::conductors;
 
-const BMC_TIMEOUT: Duration = Duration::from_secs(10);
+const NOT_VERIFIED: &str = "the BMC cannot be read now, so the machine is not verified";
 
 impl Api {
     pub(crate) async fn preview_order(
@@ -27,20 +26,23 @@ impl Api {
         requester: &Requester,
         request: v1::NodeOrder,
     ) -> Result<v1::OrderPreview, ApiError> {
-        let state = self.state(Freshness::Latest).await?;
-        let (action, terms) = parse(requester, &state, request)?;
-        let target = Target {
-            needs_digest: true,
-            ..Target::find(requester, &state, &action.header().node)?
-        };
-        let node = target.node;
-        let mut warnings = Vec::new();
-        let body = Box::pin(self.command_for(target, action, terms, &mut warnings)).await?;
-        project::check_change(requester.who.project(), &state, node.id, &body)?;
-        let warning = body.terms().and_then(|terms| terms.first_boot_warning.clone());
-        let mut preview = preview(&state, &self.sealed(Caller::once(String::new()), body)?)?;
-        preview.notes.extend(warning.into_iter().chain(warnings));
-        Box::pin(self.checked_preview(requester, &state, preview)).await
+        deadline::scope(deadline::BRIEF, async {
+            let state = self.state(Freshness::Latest).await?;
+            let (action, terms) = parse(requester, &state, request)?;
+            let target = Target {
+                needs_digest: true,
+                ..Target::find(requester, &state, &action.header().node)?
+            };
+            let node = target.node;
+            let mut warnings = Vec::new();
+            let body = Box::pin(self.command_for(target, action, terms, &mut warnings)).await?;
+            project::check_change(requester.who.project(), &state, node.id, &body)?;
+            let warning = body.terms().and_then(|terms| terms.first_boot_warning.clone());
+            let mut preview = preview(&state, &self.sealed(Caller::once(String::new()), body)?)?;
+            preview.notes.extend(warning.into_iter().chain(warnings));
+            Box::pin(self.checked_preview(requester, &state, preview)).await
+        })
+        .await
     }
 
     /// Adds the checks that a conductor makes when the work starts.
@@ -80,7 +82,7 @@ impl Api {
     /// Returns a note if the BMC cannot be asked.
     async fn confirm_machine(
         &self,
-        Target { state, node, .. }: Target<'_>,
+        Target { requester, state, node, .. }: Target<'_>,
     ) -> Result<Option<String>, ApiError> {
         let recorded = &node.machine.identity;
         if recorded.uuid.is_none() && recorded.serials.is_empty() {
@@ -89,8 +91,8 @@ impl Api {
         let read = async {
             conductors::identify(&self.transport, &conductor_address(state, node)?, node).await
         };
-        match tokio::time::timeout(BMC_TIMEOUT, read).await {
-            Ok(Ok(seen)) => match state.compare_identity(recorded, &seen) {
+        match read.await {
+            Ok(seen) => match state.compare_identity(recorded, &seen) {
                 Likeness::Same => Ok(None),
                 Likeness::Unknown => Ok(Some(describe_unknown(node, &seen))),
                 _ => {
@@ -98,9 +100,9 @@ impl Api {
                     Err(refusal(node, &Problem::new(Reason::MachineChanged, message)))
                 }
             },
-            Ok(Err(_)) | Err(_) => {
-                Ok(Some("the BMC cannot be read now, so the machine is not verified".to_owned()))
-            }
+            // The error has the BMC's address.
+            Err(_) if requester.who.project().is_some() => Ok(Some(NOT_VERIFIED.to_owned())),
+            Err(error) => Ok(Some(format!("{NOT_VERIFIED}: {error}"))),
         }
     }
 }

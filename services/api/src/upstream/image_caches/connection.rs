@@ -118,7 +118,8 @@ async fn await_return(cache: Weak<Cache>) {
 }
 
 impl ImageCaches {
-    /// Calls one cache. A silent cache fails at once, unless no other is left.
+    /// Calls one cache until the request's deadline. A silent one fails at once,
+    /// unless no other is left.
     pub(crate) async fn call<T, F>(
         &self,
         cache: &Arc<Cache>,
@@ -128,12 +129,13 @@ impl ImageCaches {
         F: Future<Output = Result<Response<T>, Status>> + Send,
     {
         let has_others = self.all.iter().any(|it| it.url != cache.url && !it.is_silent());
+        let call = super::within(Duration::MAX, call(cache.channel.clone()).boxed());
         tokio::select! {
             biased;
             () = cache.until_silent().boxed(), if has_others => {
                 Err(Status::unavailable(format!("no response within {PROBE_TIMEOUT:?}")))
             }
-            response = call(cache.channel.clone()).boxed() => response.map(Response::into_inner),
+            response = call => response.map(Response::into_inner),
         }
     }
 }

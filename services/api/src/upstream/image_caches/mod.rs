@@ -14,8 +14,10 @@ use bessemer_domain::process::rendezvous::preference;
 use bessemer_proto::v1;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;
 use bessemer_proto::v1::image_source_service_client::ImageSourceServiceClient;
+use bessemer_runtime::deadline;
 use bessemer_wire::{ApiError, Failure, time};
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
 use tonic::{Code, Response, Status};
 use tonic_types::StatusExt;
@@ -34,6 +36,9 @@ const LIST_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The timeout of a cache's requests to Keystone and Glance.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// After this time, the next cache is asked too. It may have a route that the first one lacks.
+const NEXT_CACHE_DELAY: Duration = Duration::from_secs(2);
 
 /// Less than a client waits for a member.
 const FIND_TIMEOUT: Duration = Duration::from_secs(3);
@@ -106,7 +111,7 @@ impl ImageCaches {
                 Ok(value) => responses.values.push(value),
                 Err(status) if is_unreachable(&status) => {
                     responses.unreachable.insert(cache.url.clone());
-                    responses.no_cache = self.no_cache(Some(&status));
+                    responses.no_cache = self.silent(cache, &status);
                 }
                 Err(status) => responses.refusals.push(status),
             }
@@ -129,24 +134,46 @@ impl ImageCaches {
         .await
     }
 
-    /// Has the first cache that responds describe a source. A refusal is [`Failure::Invalid`].
+    /// Has the first cache that can read a source describe it. A refusal is an invalid field.
     pub(crate) async fn describe(
         &self,
         request: &v1::DescribeSourceRequest,
     ) -> Result<v1::DescribeSourceResponse, ApiError> {
         let image = request.image.clone().unwrap_or_default();
-        let mut last = None;
-        for cache in self.in_order(&image.source) {
-            let describe = self.call(cache, |channel| async move {
-                ImageSourceServiceClient::new(channel).describe_source(request.clone()).await
-            });
-            match within(DESCRIBE_TIMEOUT, describe).await {
-                Ok(response) => return Ok(response),
-                Err(status) if is_invalid(&status) => return Err(refusal(&status, &image).into()),
-                Err(status) => last = Some(status),
+        // A local file is slow only because it is large, and another host may have another file.
+        let delay =
+            if image.source.starts_with("file://") { Duration::MAX } else { NEXT_CACHE_DELAY };
+        let mut caches = self.in_order(&image.source).into_iter();
+        let mut pending = FuturesUnordered::new();
+        let mut of_source = None;
+        let mut of_cache = self.no_cache(None);
+        loop {
+            if let Some(cache) = caches.next() {
+                pending.push(async move { (cache, self.describe_in(cache, request).await) });
+            }
+            let Ok(ended) = tokio::time::timeout(delay, pending.next()).await else { continue };
+            match ended {
+                None => return Err(of_source.unwrap_or(of_cache)),
+                Some((_, Ok(response))) => return Ok(response),
+                Some((_, Err(it))) if is_invalid(&it) => return Err(refusal(&it, &image).into()),
+                Some((_, Err(it))) if it.code() == Code::Unavailable && !is_unreachable(&it) => {
+                    of_source.get_or_insert_with(|| it.into());
+                }
+                Some((cache, Err(it))) => of_cache = self.silent(cache, &it),
             }
         }
-        Err(self.no_cache(last.as_ref()))
+    }
+
+    async fn describe_in(
+        &self,
+        cache: &Arc<Cache>,
+        request: &v1::DescribeSourceRequest,
+    ) -> Result<v1::DescribeSourceResponse, Status> {
+        let describe = self.call(cache, |channel| async move {
+            let request = deadline::request(request.clone(), DESCRIBE_TIMEOUT);
+            ImageSourceServiceClient::new(channel).describe_source(request).await
+        });
+        within(DESCRIBE_TIMEOUT, describe).await
     }
 
     /// The image with this name or id. The ledger decides a name, unless a cache has a newer one.
@@ -196,6 +223,7 @@ impl ImageCaches {
                 let reason = format!("is refused by the image cache: {}", status.message());
                 Err(Invalid::new("deployment.image.source", name, reason).into())
             }
+            Err(status) if status.code() == Code::Unavailable => Err(status.into()),
             Err(_) => Err(self
                 .no_cache(Some(&Status::unavailable(format!("no cache that is up has `{name}`"))))),
         }
@@ -249,6 +277,10 @@ impl ImageCaches {
     fn no_cache(&self, last: Option<&Status>) -> ApiError {
         let last = last.map_or("none is configured", Status::message).to_owned();
         Failure::NoImageCache { configured: self.all.len(), last }.into()
+    }
+
+    fn silent(&self, cache: &Cache, status: &Status) -> ApiError {
+        self.no_cache(Some(&Status::unavailable(format!("{}: {}", cache.url, status.message()))))
     }
 
     fn apply_pin(&self, image: &mut v1::Image) {
