@@ -216,6 +216,12 @@ pub trait Bmc: Debug + Send + Sync {
         unsupported("inspect a machine out of band")
     }
 
+    /// [`Self::inventory`] without the parts that the BMC fails to serve, and the error of each.
+    fn partial_inventory(&self) -> Outcome<'_, (Inventory, Vec<String>)> {
+        let whole = self.inventory();
+        Box::pin(async { Ok((whole.await?, Vec::new())) })
+    }
+
     /// The sensors and the event log. Read-only.
     fn health(&self) -> Outcome<'_, HealthReport> {
         Box::pin(std::future::ready(Ok(HealthReport::default())))

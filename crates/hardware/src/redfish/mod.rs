@@ -6,6 +6,7 @@ mod action;
 mod ami;
 mod answer;
 mod boot;
+mod broken;
 mod clients;
 mod collection;
 mod console;
@@ -48,6 +49,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde_json::{Map, Value};
 
+use self::broken::Broken;
 use crate::bmc::Outcome;
 use crate::driver_info::{forced_persistence, text};
 use crate::ipmi::Ipmi;
@@ -134,6 +136,15 @@ impl Redfish {
     #[must_use]
     pub fn with_timeouts(self, timeouts: Timeouts) -> Self {
         Self { timeouts, ..self }
+    }
+
+    /// A driver for the first request of a probe, which gives up on a silent BMC within seconds.
+    /// Timeouts that the site or `driver_info` has set still apply.
+    #[must_use]
+    pub fn for_first_contact(&self, driver_info: &Map<String, Value>) -> Self {
+        let is_set = self.timeouts != Timeouts::default()
+            || Timeouts::FIRST_CONTACT.of_node(driver_info).ok() != Some(Timeouts::FIRST_CONTACT);
+        Self::default().with_timeouts(if is_set { self.timeouts } else { Timeouts::FIRST_CONTACT })
     }
 
     /// Declares that every image below the URL `http` is also served below `https`, for BMCs that
@@ -444,6 +455,18 @@ impl Bmc for Machine {
 
     fn summary(&self) -> Outcome<'_, Summary> {
         async { inventory::summary(&self.service, &self.system().await?).await }.boxed()
+    }
+
+    fn partial_inventory(&self) -> Outcome<'_, (Inventory, Vec<String>)> {
+        async {
+            let system = self.system().await?;
+            let broken = Broken::default();
+            let mut service = self.service.clone();
+            service.broken = Some(broken.clone());
+            let found = inventory::read(&service, &system, self.profile(&system).await?).await?;
+            Ok((found, broken.errors()))
+        }
+        .boxed()
     }
 
     fn inventory(&self) -> Outcome<'_, Inventory> {

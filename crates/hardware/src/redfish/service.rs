@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::access::{Access, Login};
 use super::answer::{Answer, Request};
+use super::broken::Broken;
 use super::memory::Memory;
 use super::resource::Resource;
 use super::session::{AUTH_TOKEN, Auth, Sessions};
@@ -50,6 +51,8 @@ pub(super) struct Service {
     pub(super) memory: Memory,
     pub(super) request_timeout: Duration,
     pub(super) scope: Option<Scope>,
+    /// If set, a broken optional resource is recorded here, and counts as absent.
+    pub(super) broken: Option<Broken>,
     /// Whether the BMC has reported a task as successful since the latest firmware image.
     pub(super) has_completed_task: Arc<AtomicBool>,
     secrets: Arc<[String]>,
@@ -87,6 +90,7 @@ impl Service {
             memory,
             request_timeout,
             scope: None,
+            broken: None,
             has_completed_task: Arc::default(),
             secrets,
         }
@@ -156,10 +160,13 @@ impl Service {
         path: &str,
         absent: &[StatusCode],
     ) -> Result<Option<Resource>, HardwareError> {
-        let answer = self.look_at(path).await?;
-        if absent.contains(&answer.status) {
+        let answer = match &self.broken {
+            Some(broken) => Box::pin(broken.skip(|| self.look_at(path))).await?,
+            None => Some(self.look_at(path).await?),
+        };
+        let Some(answer) = answer.filter(|it| !absent.contains(&it.status)) else {
             return Ok(None);
-        }
+        };
         resource(path, answer.accepted()?).map(Some)
     }
 

@@ -423,8 +423,10 @@ impl Bmc<'_> {
         self.machine.summary().await
     }
 
-    pub(crate) async fn inventory(&self) -> Result<hardware::Inventory, HardwareError> {
-        self.machine.inventory().await
+    pub(crate) async fn inventory(
+        &self,
+    ) -> Result<(hardware::Inventory, Vec<String>), HardwareError> {
+        self.machine.partial_inventory().await
     }
 
     pub(crate) async fn health(&self) -> Result<HealthReport, HardwareError> {

@@ -33,12 +33,13 @@ async fn read(
     request: &ProbeBmcRequest,
     response: &mut ProbeBmcResponse,
 ) -> Result<(), HardwareError> {
-    let with = |key: &str, value: serde_json::Value| {
+    let with = |redfish: &Redfish, key: &str, value: serde_json::Value| {
         let mut info = driver_info.clone();
         info.insert(key.to_owned(), value);
         redfish.machine(&info)
     };
-    if let Some(fingerprint) = with("redfish_verify_ca", false.into())?.fingerprint().await? {
+    let first = with(&redfish.for_first_contact(driver_info), "redfish_verify_ca", false.into())?;
+    if let Some(fingerprint) = first.fingerprint().await? {
         response.fingerprint = format!("sha256:{fingerprint}");
     }
     if !request.read_systems && !request.read_operations {
@@ -49,7 +50,7 @@ async fn read(
         None => redfish.machine(driver_info)?.system_paths().await?,
     };
     for path in paths {
-        let machine = with("redfish_system_id", path.as_str().into())?;
+        let machine = with(redfish, "redfish_system_id", path.as_str().into())?;
         let mut system = BmcSystem::default();
         system.path = path;
         if request.read_systems {

@@ -34,7 +34,13 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
 /// Reads the inventory from the BMC. The machine's power is not touched.
 pub(super) async fn out_of_band(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
-    let found = job.retry(async || bmc.inventory().await).await?;
+    let (found, errors) = job.retry(async || bmc.inventory().await).await?;
+    if let Some(first) = errors.first() {
+        let count = errors.len();
+        let note =
+            format!("the inventory is partial, without {count} of the BMC's resources: {first}");
+        super::read_back::note(context, job, note).await?;
+    }
     machine::observe(context, job).await?;
     machine::record_summary(context, job, found.summary.clone()).await?;
     // The BMC's list of drives never chooses a root disk.

@@ -304,3 +304,17 @@ async fn handles_concurrently_inserted_medium() {
         }
     }
 }
+
+#[tokio::test]
+async fn inventory_leaves_out_broken_storage_but_waits_for_a_busy_bmc() {
+    let server = Server::start();
+    let request = "GET /redfish/v1/Systems/1/Storage";
+    server.bend(SYSTEM, "/Storage", json!({"@odata.id": "/redfish/v1/Systems/1/Storage"}));
+    for status in [503, 500, 500, 500] {
+        server.fail(request, status, "");
+    }
+    let machine = server.machine();
+    assert!(machine.partial_inventory().await.unwrap_err().is_retryable());
+    let (_, errors) = machine.partial_inventory().await.unwrap();
+    assert_eq!(errors, [format!("{request}: 500 Internal Server Error")]);
+}
