@@ -1,6 +1,6 @@
 //! `bessemer operation`: the orders that nodes have accepted, and their results.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bessemer_client::PAGE_SIZE;
 use bessemer_proto::message;
@@ -8,7 +8,6 @@ use bessemer_proto::v1::{GetOperationRequest, ListOperationsRequest, Operation, 
 use clap::Subcommand;
 
 use crate::arguments::Wait;
-use crate::commands::node::wait::POLL_INTERVAL;
 use crate::failure::{Exit, Failure};
 use crate::output::{Column, View, quantity};
 use crate::session::Session;
@@ -75,6 +74,11 @@ pub(crate) enum OperationCommand {
         #[command(flatten)]
         wait: Wait,
     },
+    /// Abort an operation, and no other order on its node. One that has ended stays as it is.
+    Cancel {
+        /// Id of the operation.
+        operation: String,
+    },
 }
 
 impl OperationCommand {
@@ -93,6 +97,10 @@ impl OperationCommand {
                     return Ok(());
                 }
                 Err(Failure::failed(format!("node {}: {}", node_label(&ended), ended.message)))
+            }
+            Self::Cancel { operation } => {
+                let request = message!(GetOperationRequest { operation });
+                session.format.show(&session.client.cancel_operation(request).await?, &OPERATIONS)
             }
             Self::Show { operation, .. } => {
                 let request = message!(GetOperationRequest { operation });
@@ -132,22 +140,18 @@ async fn until_ended(
     timeout: Option<Duration>,
 ) -> Result<Operation, Failure> {
     let request = message!(GetOperationRequest { operation });
-    let started = Instant::now();
-    loop {
-        let operation = session.client.get_operation(request.clone()).await?;
-        if operation.state != "running" {
-            return Ok(operation);
-        }
-        if let Some(timeout) = timeout.filter(|timeout| started.elapsed() >= *timeout) {
-            let message = format!(
-                "operation {} still runs after {}",
-                operation.id,
-                quantity::duration(timeout)
-            );
-            let hint =
-                format!("`bessemer node show {}` shows its progress", node_label(&operation));
-            return Err(Failure::new(Exit::TimedOut, message).hint(hint));
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
+    let operation = session.client.get_operation(request).await?;
+    if operation.ended_at.is_some() {
+        return Ok(operation);
     }
+    let timeout = timeout.unwrap_or(Duration::MAX);
+    if let Ok(ended) =
+        tokio::time::timeout(timeout, session.client.wait_for_operation(&operation.id)).await
+    {
+        return Ok(ended?);
+    }
+    let message =
+        format!("operation {} still runs after {}", operation.id, quantity::duration(timeout));
+    let hint = format!("`bessemer node show {}` shows its progress", node_label(&operation));
+    Err(Failure::new(Exit::TimedOut, message).hint(hint))
 }

@@ -153,7 +153,8 @@ impl Client {
         request: v1::WatchOperationsRequest,
     ) -> impl Stream<Item = Result<v1::WatchOperationsResponse, Error>> + Send + Unpin + 'static
     {
-        resuming(Resuming {
+        let wants_removed = request.report_removed;
+        let updates = resuming::<_, v1::WatchOperationsResponse>(Resuming {
             client: self.clone(),
             attempts: Attempts::new("watch_operations"),
             request,
@@ -173,7 +174,16 @@ impl Client {
             },
             endless: true,
             stream: None,
-        })
+        });
+        Box::pin(futures::stream::try_unfold(updates, move |mut updates| async move {
+            match futures::TryStreamExt::try_next(&mut updates).await? {
+                Some(it) if wants_removed && !it.reports_removed => {
+                    let message = "the member ignored `report_removed`; upgrade all members";
+                    Err(tonic::Status::failed_precondition(message).into())
+                }
+                update => Ok(update.map(|it| (it, updates))),
+            }
+        }))
     }
 
     /// Prepares an image, and streams progress followed by the image. A retry joins the running

@@ -200,7 +200,7 @@ fn is_unanswered(error: &Error) -> bool {
 }
 
 /// With TLS, an older member denies the RPCs that it does not know.
-fn may_be_unknown(code: Code) -> bool {
+pub(crate) fn may_be_unknown(code: Code) -> bool {
     matches!(code, Code::Unimplemented | Code::PermissionDenied)
 }
 

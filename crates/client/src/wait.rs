@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use bessemer_proto::message;
-use bessemer_proto::v1::{GetNodeRequest, GetOperationRequest, Node};
+use bessemer_proto::v1::{GetNodeRequest, GetOperationRequest, Node, Operation};
 use tokio::time::{Instant, sleep};
 
+use crate::upload::may_be_unknown;
 use crate::{Client, Error, Goal, Verdict};
 
 /// The pace and the limit of a wait.
@@ -45,6 +46,27 @@ pub enum WaitError {
 }
 
 impl Client {
+    /// Waits for the end of the operation with this id, which is its order's command id. Its
+    /// `state` is the result. Dropping the future ends the wait, and not the operation.
+    ///
+    /// # Errors
+    /// [`Error`] if the operation is not known, or cannot be read.
+    pub async fn wait_for_operation(&self, id: &str) -> Result<Operation, Error> {
+        let request = message!(GetOperationRequest { operation: id.to_owned() });
+        loop {
+            let operation = match self.wait_operation(request.clone()).await {
+                Err(Error::Refused(it)) if may_be_unknown(it.code) => {
+                    sleep(WaitOptions::default().interval).await;
+                    self.get_operation(request.clone()).await?
+                }
+                result => result?,
+            };
+            if operation.ended_at.is_some() {
+                return Ok(operation);
+            }
+        }
+    }
+
     /// Polls a node until it reaches `goal`. `node` is the response to the request that started the
     /// work, and `observe` sees each reading.
     ///

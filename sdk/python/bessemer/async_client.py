@@ -19,6 +19,7 @@ from .streams import AsyncStream
 from .v1.async_stubs import AsyncServices
 from .v1.event_pb2 import Event
 from .v1.node_pb2 import ImageSpec, Node, NodeFilter
+from .v1.operation_pb2 import Operation
 
 
 class AsyncClient(AsyncServices):
@@ -57,6 +58,10 @@ class AsyncClient(AsyncServices):
     async def history_tip(self, **options: Unpack[CallOptions]) -> Checkpoint:
         """Returns the newest event's hash and revision, unverified, for `ChainVerifier.finish`."""
         return await history.read_tip(self._caller.for_operation(options))
+
+    async def wait_for_operation(self, operation_id: str, **options: Unpack[CallOptions]) -> Operation:
+        """Waits for the operation with this id. Raises `OperationFailed` unless it succeeds."""
+        return await wait.for_operation(self._caller.for_operation(options), operation_id)
 
     async def wait_for_state(
         self, node: str | Node, state: str, limit_seconds: float = 3600, **options: Unpack[CallOptions]

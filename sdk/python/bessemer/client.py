@@ -19,6 +19,7 @@ from .options import CallOptions, Metadata
 from .streams import Stream
 from .v1.event_pb2 import Event
 from .v1.node_pb2 import ImageSpec, Node, NodeFilter
+from .v1.operation_pb2 import Operation
 from .v1.stubs import (
     AllocationServiceStub,
     ChassisServiceStub,
@@ -114,6 +115,14 @@ class Client(Services):
     def history_tip(self, **options: Unpack[CallOptions]) -> Checkpoint:
         """Returns the newest event's hash and revision, unverified, for `ChainVerifier.finish`."""
         return run(history.read_tip(self._caller.for_operation(options)))
+
+    def wait_for_operation(self, operation_id: str, **options: Unpack[CallOptions]) -> Operation:
+        """Waits for the operation with this id, which is its order's command id, and returns it.
+
+        Raises `OperationFailed` unless it succeeds, and `TimeoutError` after `timeout` if that is
+        given. The operation then continues; `operations.CancelOperation` stops it.
+        """
+        return run(wait.for_operation(self._caller.for_operation(options), operation_id))
 
     def wait_for_state(
         self, node: str | Node, state: str, limit_seconds: float = 3600, **options: Unpack[CallOptions]

@@ -3,6 +3,7 @@
 import grpc
 
 from .v1.node_pb2 import Node
+from .v1.operation_pb2 import Operation
 
 
 class Refused(Exception):
@@ -52,6 +53,18 @@ class NodeFailed(Exception):
         label, status = node.metadata.name or node.metadata.id, node.status
         super().__init__(f"{label} is `{status.provision_state}`: {message or status.last_error}")
         self.node = node
+
+
+class OperationFailed(Exception):
+    """`operation` has failed, or was aborted or superseded. See its `state` and `reason`."""
+
+    def __init__(self, operation: Operation):
+        super().__init__(operation)
+        self.operation = operation
+
+    def __str__(self) -> str:
+        it = self.operation
+        return f"`{it.kind}` of {it.node_name or it.node_id} ended as `{it.state}`: {it.message}"
 
 
 class VerificationError(Exception):

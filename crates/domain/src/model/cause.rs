@@ -107,4 +107,9 @@ causes! {
     ///
     /// Remedy: wait for that operation. For a new order, use a new command id.
     OperationExists = "OPERATION_EXISTS", Some(Remedy::FollowOperation);
+    /// The `operation` cannot be stopped now: it is a single request to the BMC, or its work allows
+    /// no `abort`.
+    ///
+    /// Remedy: wait for its end.
+    NotCancellable = "NOT_CANCELLABLE", None;
 }

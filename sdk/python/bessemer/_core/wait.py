@@ -1,20 +1,41 @@
-"""Waits until a node reaches a goal."""
+"""Waits until a node reaches a goal, or an operation ends."""
 
 from functools import partial
 
 from .. import goals
-from ..errors import Refused, TimedOut
+from ..errors import OperationFailed, Refused, TimedOut
 from ..options import CallOptions
-from ..v1.async_stubs import AsyncNodeServiceStub, AsyncNodeWatchServiceStub
+from ..v1.async_stubs import AsyncNodeServiceStub, AsyncNodeWatchServiceStub, AsyncOperationServiceStub
 from ..v1.node_pb2 import GetNodeRequest, Node
 from ..v1.node_watch_pb2 import WatchNodesRequest
-from ..v1.operation_pb2 import GetOperationRequest
+from ..v1.operation_pb2 import GetOperationRequest, Operation
 from . import operations
 from .caller import Caller
 from .status import may_be_unknown_rpc
 
 # For servers without WatchNodes.
 POLL_SECONDS = 0.5
+
+
+async def for_operation(caller: Caller, operation_id: str) -> Operation:
+    stub = AsyncOperationServiceStub(caller)
+    request = GetOperationRequest(operation=operation_id)
+    operation = await stub.GetOperation(request)
+    while operation.state == "running":
+        try:
+            operation = await stub.WaitOperation(request)
+        except TimedOut as error:
+            if caller.remaining_seconds():
+                raise
+            raise TimeoutError(f"operation {operation_id} has not ended in time") from error
+        except Refused as refusal:
+            if not may_be_unknown_rpc(refusal):
+                raise
+            await caller.members.transport.sleep(min(POLL_SECONDS, caller.remaining_seconds()))
+            operation = await stub.GetOperation(request)
+    if operation.state != "succeeded":
+        raise OperationFailed(operation)
+    return operation
 
 
 async def for_state(caller: Caller, node: str | Node, state: str, limit_seconds: float, options: CallOptions) -> Node:

@@ -1,4 +1,4 @@
-//! Reads, lists and watches operations.
+//! Reads, awaits, cancels, lists and watches operations.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,10 +8,11 @@ use bessemer_access::Who;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Verb;
 use bessemer_domain::model::operation::{Operation, OperationKind};
-use bessemer_domain::{FeatureLevel, Invalid, Revision, State};
+use bessemer_domain::{Cause, Details, FeatureLevel, Invalid, Revision, State};
 use bessemer_proto::{message, v1};
-use bessemer_wire::ApiError;
+use bessemer_runtime::deadline;
 use bessemer_wire::operation::{STATES, state_of, to_proto};
+use bessemer_wire::{ApiError, ErrorCode};
 use futures::StreamExt;
 use futures::stream::try_unfold;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -38,12 +39,16 @@ pub(super) fn find<'a>(
 ) -> Result<&'a Operation, ApiError> {
     let parsed = id.parse().map_err(|it| Invalid { field: "operation".to_owned(), ..it })?;
     let found = state.operations().get(parsed);
+    found
+        .filter(|it| may_follow(project, state, it))
+        .ok_or_else(|| ApiError::not_found("operation", id))
+}
+
+fn may_follow(project: Option<&str>, state: &State, operation: &Operation) -> bool {
     // An automatic lease ends during the undeployment for which its lessee waits.
-    let is_own_end = |it: &Operation| {
-        project == Some(&it.lessee) && it.order.kind == OperationKind::Provision(Verb::Undeploy)
-    };
-    let found = found.filter(|it| project::sees_operation(project, state, it) || is_own_end(it));
-    found.ok_or_else(|| ApiError::not_found("operation", id))
+    let is_own_end = project == Some(&operation.lessee)
+        && operation.order.kind == OperationKind::Provision(Verb::Undeploy);
+    is_own_end || project::sees_operation(project, state, operation)
 }
 
 struct Filter {
@@ -72,6 +77,14 @@ impl Filter {
         Ok(Self { who: who.clone(), node, states: wanted.states })
     }
 
+    /// Whether an operation that does not match has done so while it ran.
+    fn has_lost(&self, state: &State, operation: &Operation) -> bool {
+        operation.end.is_some()
+            && self.node.is_none_or(|node| node == operation.node)
+            && (self.states.is_empty() || self.states.iter().any(|it| it == "running"))
+            && may_follow(self.who.project(), state, operation)
+    }
+
     fn matches(&self, state: &State, operation: &Operation) -> bool {
         self.node.is_none_or(|node| node == operation.node)
             && (self.states.is_empty() || self.states.iter().any(|it| it == state_of(operation)))
@@ -88,6 +101,63 @@ impl Api {
         let project = requester.who.project();
         let read = |state: &State| Ok(to_proto(state, find(project, state, &request.operation)?));
         self.look(Freshness::Latest, read).await?
+    }
+
+    pub(crate) async fn wait_operation(
+        &self,
+        requester: &Requester,
+        request: v1::GetOperationRequest,
+    ) -> Result<v1::Operation, ApiError> {
+        let due = Instant::now() + deadline::limit(KEEPALIVE);
+        let mut tips = self.ledger.applied();
+        let read = |state: &State| {
+            find(requester.who.project(), state, &request.operation).map(|it| to_proto(state, it))
+        };
+        let mut operation = self.look(Freshness::Latest, read).await??;
+        while operation.ended_at.is_none()
+            && Instant::now() < due
+            && let Some(Ok(Ok(()))) =
+                self.stopping.run_until_cancelled(timeout_at(due, tips.changed())).await
+        {
+            sleep(COALESCE).await;
+            operation = self.ledger.look(read)?;
+        }
+        Ok(operation)
+    }
+
+    pub(crate) async fn cancel_operation(
+        &self,
+        requester: &Requester,
+        request: v1::GetOperationRequest,
+    ) -> Result<v1::Operation, ApiError> {
+        let id = request.operation.as_str();
+        let not_cancellable = |error: ApiError| {
+            error.because(Details::from(Cause::NotCancellable).with("operation", id))
+        };
+        // The abort is bound to the version at which the operation ran, and each step changes that.
+        loop {
+            let state = self.state(Freshness::Latest).await?;
+            let operation = find(requester.who.project(), &state, id)?;
+            let Some(node) = state.node(operation.node).filter(|_| operation.end.is_none()) else {
+                return Ok(to_proto(&state, operation));
+            };
+            let kind = &operation.order.kind;
+            if !kind.is_provisioning() || *kind == OperationKind::Provision(Verb::Abort) {
+                let reason = format!("is `{kind}`, which cannot be cancelled; wait for its end");
+                return Err(not_cancellable(Invalid::new("operation", id, reason).into()));
+            }
+            let abort =
+                message!(v1::NodeVerbRequest { node: node.id.to_string(), version: node.version });
+            match self.abort_node(requester, abort).await {
+                Ok(_) => return self.get_operation(requester, request).await,
+                Err(it)
+                    if it.is(ErrorCode::VersionConflict) && deadline::allows(Duration::ZERO) => {}
+                Err(it) if it.is(ErrorCode::IllegalTransition) || it.is(ErrorCode::NodeBusy) => {
+                    return Err(not_cancellable(it));
+                }
+                Err(error) => return Err(error),
+            }
+        }
     }
 
     pub(crate) async fn list_operations(
@@ -134,8 +204,10 @@ impl Api {
             read: Revision(if is_known { request.after_revision } else { 0 }),
             history_id: history_id(&state),
             pending: VecDeque::new(),
+            reports_removed: request.report_removed,
         };
-        watcher.read_changes(&state);
+        // A client that starts from nothing has nothing to remove.
+        watcher.read_changes(&state, request.report_removed && request.after_revision != 0);
         let responses = try_unfold((watcher, true), |(mut watcher, is_first)| async move {
             if !is_first && watcher.pending.is_empty() {
                 watcher.wait().await?;
@@ -157,15 +229,19 @@ struct Watcher {
     /// The revision up to which the changes are sent or pending.
     read: Revision,
     history_id: String,
-    /// Each with the revision of its last change.
-    pending: VecDeque<(Revision, v1::Operation)>,
+    /// Each with the revision of its last change, and whether it matches the filter.
+    pending: VecDeque<(Revision, v1::Operation, bool)>,
+    reports_removed: bool,
 }
 
 impl Watcher {
-    fn read_changes(&mut self, state: &State) {
-        let changed = state.operations().changed_after(self.read).into_iter();
-        let wanted = changed.filter(|it| self.filter.matches(state, it));
-        self.pending.extend(wanted.map(|it| (it.last_revision(), to_proto(state, it))));
+    fn read_changes(&mut self, state: &State, with_removed: bool) {
+        for it in state.operations().changed_after(self.read) {
+            let matches = self.filter.matches(state, it);
+            if matches || (with_removed && self.filter.has_lost(state, it)) {
+                self.pending.push_back((it.last_revision(), to_proto(state, it), matches));
+            }
+        }
         self.read = state.tip().revision;
     }
 
@@ -180,16 +256,21 @@ impl Watcher {
             // A member without a quorum fails here, so that the client moves to another.
             let freshness = if is_idle { Freshness::Latest } else { Freshness::Any };
             let state = self.api.state(freshness).await?;
-            self.read_changes(&state);
+            self.read_changes(&state, self.reports_removed);
         }
         Ok(())
     }
 
     fn next_response(&mut self) -> v1::WatchOperationsResponse {
         let count = self.pending.len().min(BATCH);
-        let operations = self.pending.drain(..count).map(|it| it.1).collect();
-        let revision = self.pending.front().map_or(self.read.0, |(next, _)| next.0 - 1);
-        let history_id = self.history_id.clone();
-        message!(v1::WatchOperationsResponse { operations, revision, history_id })
+        let mut response = message!(v1::WatchOperationsResponse {
+            history_id: self.history_id.clone(),
+            reports_removed: self.reports_removed
+        });
+        for (_, operation, matches) in self.pending.drain(..count) {
+            if matches { &mut response.operations } else { &mut response.removed }.push(operation);
+        }
+        response.revision = self.pending.front().map_or(self.read.0, |(next, ..)| next.0 - 1);
+        response
     }
 }

@@ -3,6 +3,7 @@
 use bessemer_client::Error;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::{message, v1};
+use futures::StreamExt;
 use tempfile::TempDir;
 
 use crate::member::{Running, command_id, verb};
@@ -123,4 +124,54 @@ async fn id_of_a_kept_operation_without_an_outcome_has_no_effect() {
     let abort = v1::NodeVerbRequest { command_id: id, ..verb("a") };
     assert_eq!(why(api.client.abort_node(abort).await), expected);
     assert_eq!(api.revision().await, revision);
+}
+
+fn named(operation: &str) -> v1::GetOperationRequest {
+    message!(v1::GetOperationRequest { operation: operation.into() })
+}
+
+async fn start(api: &Running, order: v1::NodeOrder) -> String {
+    api.client.submit_order(order).await.unwrap().status.unwrap().operation.unwrap().id
+}
+
+#[tokio::test]
+async fn cancellation_ends_the_wait_and_spares_a_later_order() {
+    let (api, _dir) = site().await;
+    let first = start(&api, deploy("a")).await;
+    let (waited, cancelled) = tokio::join!(
+        api.client.wait_for_operation(&first),
+        api.client.cancel_operation(named(&first))
+    );
+    assert_eq!([waited.unwrap().state, cancelled.unwrap().state], ["aborted"; 2]);
+
+    let second = start(&api, deploy("a")).await;
+    assert_eq!(api.client.cancel_operation(named(&first)).await.unwrap().state, "aborted");
+    assert_eq!(api.client.get_operation(named(&second)).await.unwrap().state, "running");
+
+    let target = v1::PowerTarget::On.into();
+    let power = Action::Power(message!(v1::SetNodePowerRequest { node: "b".into(), target }));
+    let power = start(&api, v1::NodeOrder::new(power, &[])).await;
+    assert_eq!(
+        why(api.client.cancel_operation(named(&power)).await),
+        "INVALID_FIELD/NOT_CANCELLABLE"
+    );
+    assert_eq!(why(api.client.wait_for_operation(&command_id()).await), "RESOURCE_NOT_FOUND/");
+}
+
+#[tokio::test]
+async fn watch_of_running_operations_reports_their_ends_only_on_request() {
+    let (api, _dir) = site().await;
+    let id = start(&api, deploy("a")).await;
+    let first_response = async |after_revision, report_removed| {
+        let filter = Some(message!(v1::OperationFilter { states: vec!["running".into()] }));
+        let request =
+            message!(v1::WatchOperationsRequest { after_revision, report_removed, filter });
+        api.client.watch_operations(request).next().await.unwrap().unwrap()
+    };
+    let before = first_response(0, true).await;
+    assert_eq!((before.operations.len(), before.removed.len()), (1, 0));
+    api.client.cancel_operation(named(&id)).await.unwrap();
+    assert_eq!(first_response(before.revision, false).await.removed, []);
+    let removed = first_response(before.revision, true).await.removed;
+    assert!(removed.iter().any(|it| it.id == id && it.state == "aborted"), "{removed:?}");
 }
