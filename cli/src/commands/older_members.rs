@@ -2,11 +2,15 @@
 //! image names, to normalize user data, and to pass SSH keys to bootc.
 
 use bessemer_client::{Client, Error};
-use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::node::glance_image;
+use bessemer_domain::model::selector::Selector;
+use bessemer_domain::queries::selection::Impact;
+use bessemer_domain::{Cause, FeatureLevel};
 use bessemer_proto::v1::{DeploymentSpec, GetImageRequest, GetStatusRequest, ImageSpec};
+use bessemer_proto::{message, v1};
 use bessemer_text::user_data;
-use bessemer_wire::ssh_key;
+use bessemer_wire::{filter, ssh_key};
+use tonic::Code;
 
 use crate::failure::Failure;
 
@@ -69,4 +73,30 @@ async fn replace_name(client: &Client, image: &mut ImageSpec) -> Result<(), Fail
         *image = ImageSpec { image_type: std::mem::take(&mut image.image_type), ..prepared };
     }
     Ok(())
+}
+
+/// A member of version 0.1.0 denies a call that it does not know.
+pub(crate) fn is_unknown_call(refusal: &bessemer_client::Refusal) -> bool {
+    [Code::Unimplemented, Code::PermissionDenied].contains(&refusal.code)
+}
+
+/// `SelectNodes` for a member up to version 0.3.0, by the core's own rule.
+pub(crate) async fn select_nodes(
+    client: &Client,
+    selector: &Selector,
+    action: &str,
+) -> Result<v1::SelectNodesResponse, Error> {
+    let unallocated =
+        action.parse().ok().is_none_or(|it: Impact| it.skips_allocated(Some(selector)));
+    let filter = filter::with_selector(v1::NodeFilter::default(), selector.clone());
+    let nodes = client.all_nodes(&filter).await?.into_iter().map(|node| {
+        let is_skipped = unallocated && node.status.iter().any(|it| !it.allocation_id.is_empty());
+        let cause = if is_skipped { Cause::NodeAllocated.as_str() } else { "" };
+        message!(v1::SelectedNode {
+            label: super::node::label(&node).to_owned(),
+            id: node.metadata.unwrap_or_default().id,
+            skip_cause: cause.to_owned()
+        })
+    });
+    Ok(message!(v1::SelectNodesResponse { nodes: nodes.collect(), unallocated }))
 }

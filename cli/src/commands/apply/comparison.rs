@@ -1,9 +1,8 @@
 //! Asks the cluster whether the system on a machine is the one of its manifest.
 
 use bessemer_client::{Client, Error};
-use bessemer_domain::queries::comparison::{CHECKSUM, SOURCE};
+use bessemer_domain::queries::comparison::{self, Policy, SOURCE};
 use bessemer_proto::v1::{CompareDeploymentRequest, DeploymentComparison, DeploymentSpec, Node};
-use tonic::Code;
 
 use super::difference::what;
 use super::fields::changed_parts;
@@ -27,22 +26,15 @@ pub(super) enum Verdict {
 
 impl Verdict {
     fn new(machine: &Machine, comparison: DeploymentComparison, is_adopted: bool) -> Self {
-        let DeploymentComparison { mut different, unknown, .. } = comparison;
-        let has_source = |parts: &[String]| parts.iter().any(|part| part == SOURCE);
-        // An adoption often names an image without its checksum.
-        let may_be_other_image = !is_adopted && unknown.iter().any(|part| part == CHECKSUM);
-        if different.is_empty() && unknown.is_empty() {
-            Self::Matches
-        } else if machine.reinstalls
-            || has_source(&different)
-            || !(machine.follows_url || different.is_empty())
-        {
-            Self::Replaced
-        } else if has_source(&unknown) || (may_be_other_image && !machine.follows_url) {
-            Self::Unknown
-        } else {
-            different.extend(unknown);
-            Self::Pending(different)
+        let DeploymentComparison { different, unknown, verdict, .. } = comparison;
+        // A member up to version 0.3.0 gives no verdict.
+        let policy = Policy::new(machine.reinstalls, machine.follows_url);
+        let of_core = || comparison::Verdict::of(&different, &unknown, is_adopted, policy).as_str();
+        match if verdict.is_empty() { of_core() } else { &verdict } {
+            "matches" => Self::Matches,
+            "replace" => Self::Replaced,
+            "keep" => Self::Pending([different, unknown].concat()),
+            _ => Self::Unknown,
         }
     }
 }
@@ -72,9 +64,11 @@ pub(super) async fn judge(
     }
     let mut request = CompareDeploymentRequest::default();
     request.node.clone_from(&metadata.id);
+    request.reinstall = machine.reinstalls;
+    request.follows_source = machine.follows_url;
     request.deployment = Some(wanted.clone());
     let comparison = match Box::pin(client.compare_deployment(request)).await {
-        Err(Error::Refused(it)) if is_unknown_call(&it) => {
+        Err(Error::Refused(it)) if older_members::is_unknown_call(&it) => {
             older_members::complete_deployment(client, &mut wanted).await?;
             by_fields(&wanted, deployed)
         }
@@ -84,11 +78,6 @@ pub(super) async fn judge(
         return Ok(Verdict::Matches);
     }
     Ok(Verdict::new(machine, comparison, status.system.as_ref().is_some_and(|it| it.is_adopted)))
-}
-
-/// A member of version 0.1.0 denies a call that it does not know.
-pub(super) fn is_unknown_call(refusal: &bessemer_client::Refusal) -> bool {
-    [Code::Unimplemented, Code::PermissionDenied].contains(&refusal.code)
 }
 
 /// The comparison for a member of version 0.2.0 or older, from the fields that it shows.

@@ -12,10 +12,10 @@ use bessemer_proto::v1::{
 };
 use tonic::Code;
 
-use super::comparison::is_unknown_call;
 use super::difference::Step;
 use super::plan::{NodeDiff, Reconciler};
 use super::work;
+use crate::commands::older_members::is_unknown_call;
 use crate::failure::Failure;
 use crate::files::manifests::{Claim, Machine, Wanted};
 use crate::output::escaped;

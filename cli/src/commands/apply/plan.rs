@@ -11,9 +11,10 @@ use tonic::Code;
 
 use super::Planned;
 use super::binding::{Occupant, check_origin, origin_in, origin_of_deployment};
-use super::comparison::{Verdict, is_unknown_call, judge};
+use super::comparison::{Verdict, judge};
 use super::difference::{self, Step};
 use super::fields::shares_secrets;
+use crate::commands::older_members::is_unknown_call;
 use crate::failure::Failure;
 use crate::files::manifests::{Machine, Usage};
 use crate::output::escaped;

@@ -13,13 +13,13 @@ use uuid::Uuid;
 
 use super::Planned;
 use super::binding::{ORIGIN_KEY, Occupant, origin_in, with_origin};
-use super::comparison::is_unknown_call;
 use super::difference::{self, Step};
 use super::plan::{NodeDiff, Reconciler};
 use crate::commands::node::fan_out::{Outcomes, Show, poll_interval, together};
 use crate::commands::node::order::send;
 use crate::commands::node::wait::{follow, request_warnings, with_warning_hints, with_warnings};
 use crate::commands::older_members;
+use crate::commands::older_members::is_unknown_call;
 use crate::failure::Failure;
 use crate::files::manifests::{Machine, Usage, Wanted, deployment_id};
 

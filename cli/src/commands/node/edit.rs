@@ -129,7 +129,7 @@ impl Delete {
             let request = DeleteNodeRequest { command_id, node, version };
             session.client.delete_node(request).await.map_err(Failure::from)
         };
-        match self.change.meant_unallocated(session).await? {
+        match self.change.meant_for(session, "delete").await? {
             None => Ok(()),
             // Do not read the node first: a retry with the same command id must succeed after it is
             // gone.
@@ -147,7 +147,7 @@ impl Delete {
                     Ok(node)
                 };
                 self.change.all(session, &nodes, read_and_delete).await?;
-                session.deleted(&format!("{} nodes", nodes.len()))
+                session.deleted(&format!("{} nodes", nodes.names.len()))
             }
         }
     }

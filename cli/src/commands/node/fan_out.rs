@@ -11,7 +11,7 @@ use futures::{StreamExt, stream};
 use tokio::sync::Semaphore;
 
 use super::columns::NODES;
-use super::selection::{REQUESTS_MAX, SelectedNodes, Selection};
+use super::selection::{Batch, REQUESTS_MAX, SelectedNodes, Selection};
 use super::steps;
 use super::wait::{
     POLL_INTERVAL, follow, is_awaited, print_warnings, request_warnings, settle,
@@ -84,7 +84,7 @@ impl Verb {
                 settle(session, node, &goal, &self.wait).await
             }
             Some(SelectedNodes::Many(nodes)) => {
-                let interval = poll_interval(nodes.len());
+                let interval = poll_interval(nodes.names.len());
                 let rested = async |(node, goal): (Node, Goal), show: Show<'_>| {
                     if !is_awaited(&node, &goal, &self.wait) {
                         return Ok(node);
@@ -126,7 +126,7 @@ impl Change {
             // changing anything.
             Some(meant) => {
                 meant.read(session).await?;
-                self.all(session, &meant.names(), ask).await
+                self.all(session, &meant.names().into_iter().collect(), ask).await
             }
         }
     }
@@ -135,7 +135,7 @@ impl Change {
     pub(super) async fn all(
         &self,
         session: &Session,
-        nodes: &[String],
+        nodes: &Batch,
         ask: impl AsyncFn(NodeRequest) -> Result<Node, Failure>,
     ) -> Result<(), Failure> {
         let done = async |node: Node, _: Show<'_>| Ok(node);
@@ -147,13 +147,13 @@ impl Change {
         self.listed(session, self.selection.resolve(session).await?).await
     }
 
-    /// Resolves the selection for a change that takes a node away from its allocation.
-    pub(super) async fn meant_unallocated(
+    /// [`Self::meant`] for an action that may skip nodes.
+    pub(super) async fn meant_for(
         &self,
         session: &Session,
+        action: &str,
     ) -> Result<Option<SelectedNodes>, Failure> {
-        let skips = self.selection.skips_allocated(false);
-        self.listed(session, self.selection.resolve_skipping(session, skips).await?).await
+        self.listed(session, self.selection.resolve_for(session, action).await?).await
     }
 
     async fn listed(
@@ -177,7 +177,7 @@ impl Change {
     async fn many<T>(
         &self,
         session: &Session,
-        nodes: &[String],
+        Batch { names: nodes, skipped, .. }: &Batch,
         ask: impl AsyncFn(NodeRequest) -> Result<T, Failure>,
         finish: impl AsyncFn(T, Show<'_>) -> Result<Node, Failure>,
     ) -> Result<(), Failure> {
@@ -200,7 +200,15 @@ impl Change {
             };
             finish(answered?, show).await
         };
-        report(session, together(nodes, one).await, began.elapsed())
+        let outcomes = together(nodes, one).await;
+        let failed = outcomes.iter().filter(|it| it.1.is_err()).count();
+        let result = report(session, outcomes, began.elapsed());
+        if *skipped > 0 {
+            let count = nodes.len() + skipped;
+            let done = nodes.len() - failed;
+            eprintln!("{count} nodes: {done} done, {failed} failed, {skipped} skipped (allocated)");
+        }
+        result
     }
 }
 

@@ -7,6 +7,7 @@ use bessemer_proto::v1::{ImageSpec, Node, NodeOrder, PowerTarget};
 use super::deploy::with_provide_hint;
 use super::fan_out::{NodeRequest, Verb};
 use super::preview;
+use super::selection::SelectedNodes;
 use crate::commands::{older_members, upload};
 use crate::failure::Failure;
 use crate::session::Session;
@@ -55,13 +56,16 @@ impl Order {
         goal: impl Fn(&Node) -> Goal,
     ) -> Result<(), Failure> {
         let change = &self.verb.change;
-        let sample = action(change.asked(String::new()));
-        let deploys =
-            matches!(sample, Action::Deploy(_) | Action::ProvideAndDeploy(_) | Action::Stage(_));
-        let starts = matches!(&sample, Action::Power(it) if it.target() == PowerTarget::On);
-        let skips =
-            !starts && self.allocation.is_none() && change.selection.skips_allocated(deploys);
-        let meant = change.selection.resolve_skipping(session, skips).await?;
+        let meant = match self.allocation {
+            Some(_) => change.selection.resolve(session).await?,
+            None => {
+                change
+                    .selection
+                    .resolve_for(session, name_of(&action(change.asked(String::new()))))
+                    .await?
+            }
+        };
+        let skips = matches!(&meant, SelectedNodes::Many(batch) if batch.unallocated);
         // A node can be allocated between the list and its order.
         let unallocated =
             skips && older_members::check_allocations(&session.client).await? == Some(true);
@@ -111,5 +115,23 @@ impl Order {
             upload::add_digest(argument, image)?;
         }
         if is_dry_run { Ok(()) } else { upload::if_needed(session, argument, image).await }
+    }
+}
+
+/// The action's name in `SelectNodes`.
+fn name_of(action: &Action) -> &'static str {
+    match action {
+        Action::ProvideAndDeploy(_) => "provide-and-deploy",
+        Action::Stage(_) => "stage",
+        Action::Rebuild(_) => "rebuild",
+        Action::Undeploy(_) => "undeploy",
+        Action::Provide(_) => "provide",
+        Action::Inspect(_) => "inspect",
+        Action::Clean(_) => "clean",
+        Action::Service(_) => "service",
+        Action::Rescue(_) => "rescue",
+        Action::Power(it) if it.target() == PowerTarget::On => "power-on",
+        Action::Power(_) => "power-off",
+        _ => "deploy",
     }
 }

@@ -2,12 +2,14 @@
 
 use std::collections::HashSet;
 
-use bessemer_domain::model::selector::{Field, Selector};
-use bessemer_proto::v1::{GetNodeRequest, Node, NodeFilter};
-use bessemer_wire::filter;
+use bessemer_client::Error;
+use bessemer_domain::model::selector::Selector;
+use bessemer_proto::message;
+use bessemer_proto::v1::{GetNodeRequest, Node, SelectNodesRequest, SelectNodesResponse};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::range::{NAMES_MAX, NodeRange};
+use crate::commands::older_members;
 use crate::failure::Failure;
 use crate::output::escaped;
 use crate::session::Session;
@@ -43,7 +45,24 @@ pub(crate) enum SelectedNodes {
     /// One node, by name.
     One(String),
     /// Several names, or any number of matches.
-    Many(Vec<String>),
+    Many(Batch),
+}
+
+/// Several nodes.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Batch {
+    /// The names or ids of those that the action applies to.
+    pub(crate) names: Vec<String>,
+    /// The number of matching nodes that it skips.
+    pub(crate) skipped: usize,
+    /// Whether each order must require a node without an allocation.
+    pub(crate) unallocated: bool,
+}
+
+impl FromIterator<String> for Batch {
+    fn from_iter<I: IntoIterator<Item = String>>(names: I) -> Self {
+        Self { names: names.into_iter().collect(), ..Self::default() }
+    }
 }
 
 impl Selection {
@@ -61,32 +80,41 @@ impl Selection {
 
     /// Resolves to names or ids, in order and without duplicates.
     pub(crate) async fn resolve(&self, session: &Session) -> Result<SelectedNodes, Failure> {
-        self.resolve_skipping(session, false).await
+        self.resolve_for(session, "update").await
     }
 
-    /// Whether an order must skip allocated nodes, because the selector does not mention them.
-    pub(crate) fn skips_allocated(&self, deploys: bool) -> bool {
-        self.select.as_ref().is_some_and(|it| {
-            !it.mentions(Field::Allocated) && (deploys || it.mentions(Field::State))
-        })
-    }
-
-    /// Like [`Self::resolve`]. With `skips_allocated`, leaves those out and says so.
-    pub(crate) async fn resolve_skipping(
+    /// The cluster's answer to `--select`, if that is given. `action` is as for `SelectNodes`.
+    pub(crate) async fn matches(
         &self,
         session: &Session,
-        skips_allocated: bool,
-    ) -> Result<SelectedNodes, Failure> {
-        if let Some(selector) = &self.select {
-            let filter = filter::with_selector(NodeFilter::default(), selector.clone());
-            let nodes = session.client.all_nodes(&filter).await?;
-            if nodes.is_empty() {
-                return Err(Failure::refused("no node matches --select")
-                    .hint("`bessemer node list` lists the nodes"));
+        action: &str,
+    ) -> Result<Option<SelectNodesResponse>, Failure> {
+        let Some(selector) = &self.select else { return Ok(None) };
+        let request = message!(SelectNodesRequest {
+            selector: selector.to_string(),
+            action: action.to_owned()
+        });
+        let found = match session.client.select_nodes(request).await {
+            Err(Error::Refused(it)) if older_members::is_unknown_call(&it) => {
+                older_members::select_nodes(&session.client, selector, action).await?
             }
-            let nodes = if skips_allocated { without_allocated(nodes)? } else { nodes };
-            let id = |node: &Node| node.metadata.as_ref().map(|metadata| metadata.id.clone());
-            return Ok(SelectedNodes::Many(nodes.iter().filter_map(id).collect()));
+            found => found?,
+        };
+        if found.nodes.is_empty() {
+            return Err(Failure::refused("no node matches --select")
+                .hint("`bessemer node list` lists the nodes"));
+        }
+        Ok(Some(found))
+    }
+
+    /// Like [`Self::resolve`], for an action that may skip nodes.
+    pub(crate) async fn resolve_for(
+        &self,
+        session: &Session,
+        action: &str,
+    ) -> Result<SelectedNodes, Failure> {
+        if let Some(found) = self.matches(session, action).await? {
+            return without_skipped(found).map(SelectedNodes::Many);
         }
         if let Some(name) = self.single() {
             return Ok(SelectedNodes::One(name.to_owned()));
@@ -102,16 +130,22 @@ impl Selection {
     }
 }
 
-fn without_allocated(nodes: Vec<Node>) -> Result<Vec<Node>, Failure> {
-    let is_allocated = |node: &Node| node.status.iter().any(|it| !it.allocation_id.is_empty());
-    let (allocated, free): (Vec<_>, Vec<_>) = nodes.into_iter().partition(is_allocated);
+/// Prints a note that names the skipped nodes.
+fn without_skipped(found: SelectNodesResponse) -> Result<Batch, Failure> {
+    let (free, allocated): (Vec<_>, Vec<_>) =
+        found.nodes.into_iter().partition(|it| it.skip_cause.is_empty());
+    let free = Batch {
+        skipped: allocated.len(),
+        unallocated: found.unallocated,
+        names: free.into_iter().map(|it| it.id).collect(),
+    };
     if allocated.is_empty() {
         return Ok(free);
     }
-    let mut names: Vec<_> = allocated.iter().take(LISTED_MAX).map(super::label).collect();
+    let mut names: Vec<_> = allocated.iter().take(LISTED_MAX).map(|it| it.label.as_str()).collect();
     names.extend((allocated.len() > LISTED_MAX).then_some("…"));
     let names = escaped(&names.join(", ")).to_string();
-    if free.is_empty() {
+    if free.names.is_empty() {
         let message = format!("every node that matches --select is allocated: {names}");
         return Err(Failure::refused(message).hint(INCLUDE_ALLOCATED));
     }
@@ -125,7 +159,7 @@ impl SelectedNodes {
     pub(crate) fn names(self) -> Vec<String> {
         match self {
             Self::One(name) => vec![name],
-            Self::Many(names) => names,
+            Self::Many(batch) => batch.names,
         }
     }
 
@@ -133,7 +167,7 @@ impl SelectedNodes {
     pub(super) async fn read(&self, session: &Session) -> Result<Vec<Node>, Failure> {
         let names = match self {
             Self::One(name) => std::slice::from_ref(name),
-            Self::Many(names) => names,
+            Self::Many(batch) => &batch.names,
         };
         let reading = stream::iter(names).map(|name| async {
             let request = GetNodeRequest { node: name.clone(), ..GetNodeRequest::default() };

@@ -97,11 +97,19 @@ pub(crate) struct Apply {
 impl RolloutArguments {
     /// The request, without a command id.
     pub(super) async fn request(&self, session: &Session) -> Result<CreateRolloutRequest, Failure> {
-        let skips = self.selection.skips_allocated(!self.rebuild);
-        let skip_allocated =
-            skips && older_members::check_allocations(&session.client).await? == Some(true);
-        let nodes =
-            self.selection.resolve_skipping(session, skips && !skip_allocated).await?.names();
+        let verb = if self.rebuild { "rebuild" } else { "deploy" };
+        let (nodes, skip_allocated) = match self.selection.matches(session, verb).await? {
+            // The rollout gets all nodes, so that it records those that it skips.
+            Some(found)
+                if older_members::check_allocations(&session.client).await? == Some(true) =>
+            {
+                if found.nodes.iter().any(|it| !it.skip_cause.is_empty()) {
+                    eprintln!("note: allocated nodes are skipped; {INCLUDE_ALLOCATED}");
+                }
+                (found.nodes.into_iter().map(|it| it.id).collect(), found.unallocated)
+            }
+            _ => (self.selection.resolve_for(session, verb).await?.names(), false),
+        };
         let deployment = self.details.spec(session, self.image.as_deref()).await?;
         let limits = &self.limits;
         Ok(CreateRolloutRequest {
@@ -110,7 +118,7 @@ impl RolloutArguments {
             skip_allocated,
             nodes,
             spec: Some(RolloutSpec {
-                verb: if self.rebuild { "rebuild" } else { "deploy" }.to_owned(),
+                verb: verb.to_owned(),
                 deployment: Some(deployment),
                 canary: limits.canary,
                 max_in_flight: limits.max_in_flight,
@@ -153,9 +161,7 @@ impl Apply {
         } else {
             view::warn(&plan);
         }
-        if status(&plan).nodes.iter().any(|it| it.reason.starts_with("is allocated")) {
-            eprintln!("note: allocated nodes are skipped; {INCLUDE_ALLOCATED}");
-        }
+
         if is_dry_run {
             return self.asked.preview(session, request, &plan).await;
         }

@@ -22,6 +22,74 @@ pub struct Comparison {
     pub unknown: Vec<&'static str>,
 }
 
+/// What to do with a system, given the deployment that is wanted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Verdict {
+    /// It is that deployment.
+    Matches,
+    /// It is kept, although parts differ or are unknown.
+    Keep,
+    /// It may have another image, so only the user can decide.
+    Unknown,
+    /// It is overwritten.
+    Replace,
+}
+
+/// The differences for which a user wants a system overwritten.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Policy {
+    /// Only another source, as in Metal3.
+    Source,
+    /// Any part that is known to differ.
+    Difference,
+    /// Any part that may differ.
+    Doubt,
+}
+
+impl Verdict {
+    /// Judges the parts of a [`Comparison`].
+    #[must_use]
+    pub fn of(different: &[String], unknown: &[String], is_adopted: bool, policy: Policy) -> Self {
+        let has = |parts: &[String], name| parts.iter().any(|part| part == name);
+        // An adoption often names an image without its checksum.
+        let may_be_other_image = !is_adopted && has(unknown, CHECKSUM);
+        match policy {
+            _ if different.is_empty() && unknown.is_empty() => Self::Matches,
+            Policy::Doubt => Self::Replace,
+            Policy::Difference if !different.is_empty() => Self::Replace,
+            Policy::Source if has(different, SOURCE) => Self::Replace,
+            Policy::Difference if may_be_other_image => Self::Unknown,
+            _ if has(unknown, SOURCE) => Self::Unknown,
+            Policy::Source | Policy::Difference => Self::Keep,
+        }
+    }
+
+    /// The name in the API.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Matches => "matches",
+            Self::Keep => "keep",
+            Self::Unknown => "unknown",
+            Self::Replace => "replace",
+        }
+    }
+}
+
+impl Policy {
+    /// The policy of a request with these options.
+    #[must_use]
+    pub const fn new(reinstall: bool, follows_source: bool) -> Self {
+        match (reinstall, follows_source) {
+            (true, _) => Self::Doubt,
+            (false, true) => Self::Source,
+            (false, false) => Self::Difference,
+        }
+    }
+}
+
 /// A request, with what is known about its image and about that of the system.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]

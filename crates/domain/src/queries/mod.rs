@@ -10,6 +10,7 @@ pub mod network;
 pub mod preview;
 pub mod readiness;
 pub mod rollout;
+pub mod selection;
 pub mod share;
 mod unsurveyed;
 pub mod warnings;

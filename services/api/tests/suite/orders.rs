@@ -175,3 +175,28 @@ async fn watch_of_running_operations_reports_their_ends_only_on_request() {
     let removed = first_response(before.revision, true).await.removed;
     assert!(removed.iter().any(|it| it.id == id && it.state == "aborted"), "{removed:?}");
 }
+
+#[tokio::test]
+async fn selection_skips_allocated_nodes_by_action_and_selector() {
+    let (api, _dir) = site().await;
+    allocate(&api, "job", "a", "").await.unwrap();
+    let select = async |action: &str, selector: &str| {
+        let request =
+            message!(v1::SelectNodesRequest { action: action.into(), selector: selector.into() });
+        api.client.select_nodes(request).await
+    };
+    for (action, selector, skips) in [
+        ("deploy", "driver=fake", true),
+        ("deploy", "driver=fake,allocated=any", false),
+        ("undeploy", "state=available", true),
+        ("undeploy", "driver=fake", false),
+        ("power-on", "state=available", false),
+    ] {
+        let found = select(action, selector).await.unwrap();
+        let causes: Vec<_> = found.nodes.iter().map(|it| it.skip_cause.as_str()).collect();
+        assert_eq!(causes, [if skips { "NODE_ALLOCATED" } else { "" }, ""], "{action} {selector}");
+        assert_eq!(found.unallocated, skips);
+    }
+    assert_eq!(why(select("deplyo", "driver=fake").await), "INVALID_FIELD/");
+    assert_eq!(why(select("deploy", "").await), "INVALID_FIELD/");
+}

@@ -117,7 +117,7 @@ async fn page(
         action.applies(node.provision.state, node.maintenance.is_some())
             && (!values.retry || retry::action(&state, node) == Some(action))
     });
-    let skips = action.disturbs_allocation() && !values.include_allocated;
+    let skips = action.skips_allocated() && !values.include_allocated;
     let (allocated, nodes): (Vec<_>, Vec<_>) =
         nodes.into_iter().partition(|node| skips && node.allocation.is_some());
     let allocated = allocated_note(action, values.retry, selected, &allocated);
@@ -196,7 +196,7 @@ pub(in crate::dashboard) async fn act(
     let nodes: Vec<_> = nodes.into_iter().filter(is_due).collect();
     let form_id = fields.command_id.parse().unwrap_or_else(|_| Uuid::new_v4());
     let (count, api, who) = (nodes.len(), &dashboard.api, &who);
-    let needs_unallocated = action.disturbs_allocation()
+    let needs_unallocated = action.skips_allocated()
         && !fields.include_allocated
         && api.ledger.look(|state| state.feature_level() >= FeatureLevel::CHECKS_ALLOCATIONS);
     let one = |node: Node| {

@@ -1,6 +1,7 @@
 //! The actions on a node's page.
 
 use bessemer_domain::model::node::{ProvisionState, Verb};
+use bessemer_domain::queries::selection::Impact;
 use bessemer_proto::v1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,10 +95,9 @@ impl Action {
         })
     }
 
-    /// Whether the action can take a node, or what runs on it, from the owner of its allocation.
-    pub(super) const fn disturbs_allocation(self) -> bool {
-        self.consequence().is_some()
-            || matches!(self, Self::SoftOff | Self::Provision(Verb::Manage))
+    /// Whether the action leaves out the allocated ones among several nodes.
+    pub(super) fn skips_allocated(self) -> bool {
+        self.name().parse().ok().is_none_or(|it: Impact| it.skips_allocated(None))
     }
 
     /// Whether a node in this state is offered the action.

@@ -2,7 +2,7 @@
 
 use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{Deployment, ImageChecksum, JsonMap, Node};
-use bessemer_domain::queries::comparison::{Request, compare};
+use bessemer_domain::queries::comparison::{Policy, Request, Verdict, compare};
 use bessemer_proto::v1;
 use bessemer_secrets::{Section, node_values};
 use bessemer_wire::{ApiError, json, mask};
@@ -42,6 +42,7 @@ impl Api {
         requester: &Requester,
         request: v1::CompareDeploymentRequest,
     ) -> Result<v1::DeploymentComparison, ApiError> {
+        let policy = Policy::new(request.reinstall, request.follows_source);
         let mut given =
             request.deployment.ok_or_else(|| Invalid::new("deployment", "", "is required"))?;
         let state = self.state(Freshness::Latest).await?;
@@ -78,6 +79,9 @@ impl Api {
         let mut response = v1::DeploymentComparison::default();
         response.different.extend(comparison.different.into_iter().map(str::to_owned));
         response.unknown.extend(comparison.unknown.into_iter().map(str::to_owned));
+        let is_adopted = state.system(node).is_some_and(|it| it.is_adopted);
+        let verdict = Verdict::of(&response.different, &response.unknown, is_adopted, policy);
+        verdict.as_str().clone_into(&mut response.verdict);
         Ok(response)
     }
 

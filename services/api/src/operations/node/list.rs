@@ -1,15 +1,17 @@
-//! Pages of nodes.
+//! Pages and selections of nodes.
 
 use bessemer_access::Who;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::model::selector::Selector;
-use bessemer_domain::{Invalid, State};
-use bessemer_proto::v1;
+use bessemer_domain::queries::selection::Impact;
+use bessemer_domain::{Cause, Invalid, State};
+use bessemer_proto::{message, v1};
 use bessemer_secrets::has_unsealed;
 use bessemer_wire::{ApiError, filter};
 
 use crate::operations::api::{Api, Freshness};
+use crate::operations::caller::Requester;
 use crate::operations::{page, project};
 
 impl Api {
@@ -38,6 +40,33 @@ impl Api {
             history_id,
             selector_applied: filter.has_selector,
         })
+    }
+
+    pub(crate) async fn select_nodes(
+        &self,
+        requester: &Requester,
+        request: v1::SelectNodesRequest,
+    ) -> Result<v1::SelectNodesResponse, ApiError> {
+        if request.selector.trim().is_empty() {
+            return Err(
+                Invalid::new("selector", "", "is required; ListNodes lists all nodes").into()
+            );
+        }
+        let filter = Filter { selector: request.selector.parse()?, has_selector: true };
+        let unallocated = request.action.parse::<Impact>()?.skips_allocated(Some(&filter.selector));
+        let project = requester.who.project();
+        let state = self.state(Freshness::Latest).await?;
+        let nodes =
+            state.nodes().filter(|node| filter.matches(project, &state, node)).map(|node| {
+                let is_skipped = unallocated && node.allocation.is_some();
+                let cause = if is_skipped { Cause::NodeAllocated.as_str() } else { "" };
+                message!(v1::SelectedNode {
+                    id: node.id.to_string(),
+                    label: node.label(),
+                    skip_cause: cause.to_owned()
+                })
+            });
+        Ok(message!(v1::SelectNodesResponse { nodes: nodes.collect(), unallocated }))
     }
 
     pub(crate) fn listed(
