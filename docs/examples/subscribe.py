@@ -3,9 +3,12 @@
     pip install nats-py
     python3 subscribe.py nats://10.0.0.8:4222
 
-For a site's own servers, add the directory that has ca.pem and nats-subscriber-password:
+For a site's own servers, name all hosts, and add the directory that has ca.pem and
+nats-subscriber-password:
 
-    python3 subscribe.py tls://10.0.7.5:4222 /etc/bessemer
+    python3 subscribe.py tls://10.0.7.5:4222,tls://10.0.7.6:4222,tls://10.0.7.7:4222 /etc/bessemer
+
+It reconnects without limit. If a server closes the connection for good, it exits with code 1.
 """
 
 import asyncio
@@ -26,8 +29,15 @@ def site_login(directory: Path) -> dict[str, Any]:
     }
 
 
-async def main(url: str, login: dict[str, Any]) -> None:
-    connection = await nats.connect(url, **login)
+async def report(error: Exception) -> None:
+    print(f"NATS: {error!r}", file=sys.stderr)
+
+
+async def main(urls: str, login: dict[str, Any]) -> None:
+    # A host that loses power closes no connection, so only missed pings reveal it.
+    connection = await nats.connect(
+        urls.split(","), max_reconnect_attempts=-1, ping_interval=5, error_cb=report, **login
+    )
     subscription = await connection.jetstream().subscribe(
         "bessemer.events.node.*", stream="BESSEMER_EVENTS", durable="failed-steps", manual_ack=True
     )
@@ -39,6 +49,7 @@ async def main(url: str, login: dict[str, Any]) -> None:
             data = record["event"]["data"]
             print(f"{node}: {data['reason']}: {data['message']}", flush=True)
         await message.ack()
+    sys.exit(f"the connection is closed: {connection.last_error}")
 
 
 if __name__ == "__main__":
