@@ -148,6 +148,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "node.operation_ended" => {
             format!("operation {}", data["result"]["state"].as_str().unwrap_or("ended"))
         }
+        "cluster.allocations_forgotten" => "ended allocations were forgotten".to_owned(),
         "cluster.clock_corrected" => "the time was set back to that of the clocks".to_owned(),
         "node.times_corrected" => "times from a wrong clock were set back".to_owned(),
         "node.step_extended" => "the step has more time".to_owned(),

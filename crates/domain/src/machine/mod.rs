@@ -5,6 +5,7 @@ mod chain;
 mod command;
 mod command_level;
 pub(crate) mod decide;
+mod ended_allocations;
 mod event;
 mod evolve;
 

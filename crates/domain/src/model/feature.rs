@@ -133,6 +133,9 @@ impl FeatureLevel {
     /// From this level, the outcome of a refused command has its cause.
     pub const RECORDS_CAUSES: Self = Self(8);
 
+    /// From this level, ended allocations leave the subjects that conductors follow.
+    pub(crate) const FORGETS_ALLOCATIONS: Self = Self(8);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

@@ -17,10 +17,12 @@ use std::time::Duration;
 use bessemer_domain::model::conductor::PublishTarget;
 use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::process::outbox::{self, Backlog, Cursor, Next, Notice};
-use bessemer_domain::{CommandBody, FeatureLevel, SealedEvent, State, Subject, Timestamp};
+use bessemer_domain::{
+    CommandBody, Event, EventRecord, FeatureLevel, SealedEvent, State, Subject, Timestamp,
+};
 use bessemer_runtime::chain;
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -30,6 +32,7 @@ use crate::config::NatsConfig;
 use crate::metrics::Metrics;
 use stream::{EventStream, PublishError};
 
+use futures::future::BoxFuture;
 use stream::Message;
 
 /// Subjects published at once. JetStream answers in well under a millisecond; 32 in flight keep it
@@ -214,23 +217,25 @@ async fn complete(
     subject: Subject,
     at_hand: Vec<SealedEvent>,
 ) -> Result<(), (Subject, PublishError)> {
-    catch_up(publisher, stream, &subject, at_hand).await.map_err(|error| (subject, error))?;
+    catch_up(publisher, stream, &subject, at_hand, 0).await.map_err(|error| (subject, error))?;
     publisher.metrics.publishing_advanced();
     Ok(())
 }
 
-/// Publishes a subject up to its newest event, starting with the events in `at_hand`.
+/// Publishes a subject up to its newest event, starting with the events in `at_hand`. `last` is
+/// the sequence of that event if the state has forgotten the subject.
 async fn catch_up(
     publisher: &Publisher,
     stream: &EventStream,
     subject: &Subject,
     at_hand: Vec<SealedEvent>,
+    last: u64,
 ) -> Result<(), PublishError> {
     let cluster_id = publisher.replica.until(State::cluster_id).await;
     let mut cursor = stream.cursor(subject).await?;
     let mut events: Vec<_> = at_hand.iter().map(Message::of).collect();
     loop {
-        let version = publisher.replica.look(|state| state.version_of(subject));
+        let version = publisher.replica.look(|state| state.version_of(subject)).max(last);
         match outbox::next(&mut events, |event| event.sequence, cursor, version) {
             Next::UpToDate => return Ok(()),
             Next::Fetch => {
@@ -254,6 +259,9 @@ async fn catch_up(
                     _ => None,
                 };
                 for event in events.drain(..) {
+                    if *subject == Subject::Cluster {
+                        complete_forgotten(publisher, stream, &event).await?;
+                    }
                     cursor = stream
                         .publish(cluster_id, subject, name.as_deref(), &event, cursor)
                         .await?;
@@ -262,6 +270,26 @@ async fn catch_up(
             }
         }
     }
+}
+
+/// Publishes the allocations that an event forgets. Nobody checks them once it is published.
+fn complete_forgotten<'a>(
+    publisher: &'a Publisher,
+    stream: &'a EventStream,
+    message: &Message,
+) -> BoxFuture<'a, Result<(), PublishError>> {
+    let allocations = match EventRecord::decode(&message.record).map(|it| it.event) {
+        Ok(Event::AllocationsForgotten { allocations }) => allocations,
+        _ => Vec::new(),
+    };
+    let complete = move |(id, last)| async move {
+        catch_up(publisher, stream, &Subject::Allocation(id), Vec::new(), last).await
+    };
+    Box::pin(
+        futures::stream::iter(allocations)
+            .map(Ok)
+            .try_for_each_concurrent(SUBJECTS_AT_ONCE, complete),
+    )
 }
 
 /// Skips the events before `since`, which the stream would have expired. Applies only if the

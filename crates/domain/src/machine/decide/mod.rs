@@ -79,5 +79,6 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     invariants::check(state, command.body.order(), &events)
         .map_err(|it| Refused::new(it, Cause::NetworkConflict))?;
     operation::start_for_command(state, command, terms, &mut events);
+    events.extend(state.forgetting(&events));
     Ok(events)
 }

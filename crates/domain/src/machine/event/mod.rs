@@ -811,4 +811,10 @@ pub enum Event {
     /// The allocation was not renewed in time. Its deletion follows.
     #[serde(rename = "allocation.expired")]
     AllocationExpired {},
+    /// Ended allocations have left the state. Their events stay in the history.
+    #[serde(rename = "cluster.allocations_forgotten")]
+    AllocationsForgotten {
+        /// Each allocation's id, with the sequence of its last event.
+        allocations: Vec<(AllocationId, u64)>,
+    },
 }

@@ -139,6 +139,7 @@ names! {
     AllocationGrouped => "allocation.grouped",
     AllocationExpiryChanged => "allocation.expiry_changed",
     AllocationExpired => "allocation.expired",
+    AllocationsForgotten => "cluster.allocations_forgotten",
     StepExtended => "node.step_extended",
     DuplicateChanged => "node.duplicate_changed",
     MachineMoved => "node.machine_moved",

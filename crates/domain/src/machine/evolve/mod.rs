@@ -166,6 +166,9 @@ impl State {
         if let Event::ClockCorrected { to } = record.event {
             self.set_time_back(to);
         }
+        if let Event::AllocationsForgotten { allocations } = &record.event {
+            self.forget_allocations(allocations);
+        }
         if let Event::SiteChanged { change } = &record.event {
             Arc::make_mut(&mut self.site).fold(change);
         }
@@ -244,6 +247,7 @@ impl State {
                 updated_at: record.at,
             };
             self.deleted_allocations.remove(&id);
+            self.forgotten_allocations.remove(&id);
             self.allocations.insert(id, made);
         }
         if let Event::AllocationUpdated { spec } = &record.event

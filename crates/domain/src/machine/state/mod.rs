@@ -85,6 +85,8 @@ pub struct State {
     pub(crate) allocation_groups: OrdMap<AllocationId, Membership>,
     pub(crate) allocation_expiries: OrdMap<AllocationId, Expiry>,
     pub(crate) deleted_allocations: OrdMap<AllocationId, u64>,
+    /// The last sequence of forgotten allocations whose ids a client may use again. In no share.
+    pub(crate) forgotten_allocations: OrdMap<AllocationId, u64>,
     pub(crate) templates: Resources<TemplateSpec>,
     pub(crate) inspection_rules: Resources<InspectionRuleSpec>,
     pub(crate) rollouts: OrdMap<RolloutId, Rollout>,
@@ -134,6 +136,7 @@ impl State {
                 .get(id)
                 .map(|allocation| allocation.version)
                 .or_else(|| self.deleted_allocations.get(id).copied())
+                .or_else(|| self.forgotten_allocations.get(id).copied())
                 .unwrap_or_default(),
             Subject::Conductor(id) => self
                 .conductors
@@ -303,7 +306,7 @@ impl State {
         claim.is_held_by(&conductor.id, conductor.registration.incarnation).then_some(&conductor.id)
     }
 
-    /// Every subject that has had an event, including deleted ones.
+    /// Every subject that has had an event, including deleted ones, except forgotten allocations.
     pub fn subjects(&self) -> impl Iterator<Item = Subject> {
         let nodes = self.records.keys().chain(self.deleted_nodes.keys());
         let allocations = self.allocations.keys().chain(self.deleted_allocations.keys());

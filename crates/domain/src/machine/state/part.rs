@@ -69,7 +69,9 @@ impl State {
         }
         for record in change.events {
             let version = self.version_of(&record.subject);
-            if record.sequence != version + 1 {
+            // A share does not know how far the history of a forgotten allocation has gone.
+            let is_reused = version == 0 && matches!(record.event, Event::AllocationCreated { .. });
+            if record.sequence != version + 1 && !is_reused {
                 return Err(Gap {
                     subject: record.subject.clone(),
                     sequence: record.sequence,
@@ -86,6 +88,7 @@ impl State {
                 gained.subjects().filter(|subject| gained.version_of(subject) > 0),
             );
         }
+        self.forgotten_allocations.clear();
         self.tip = change.tip;
         Ok(())
     }

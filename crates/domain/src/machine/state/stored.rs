@@ -73,6 +73,8 @@ struct Stored {
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     deleted_allocations: OrdMap<AllocationId, u64>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    forgotten_allocations: OrdMap<AllocationId, u64>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     templates: OrdMap<TemplateId, Template>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     deleted_templates: OrdMap<TemplateId, u64>,
@@ -157,6 +159,7 @@ impl From<State> for Stored {
             allocation_groups: state.allocation_groups,
             allocation_expiries: state.allocation_expiries,
             deleted_allocations: state.deleted_allocations,
+            forgotten_allocations: state.forgotten_allocations,
             templates: state.templates.known,
             deleted_templates: state.templates.deleted,
             inspection_rules: state.inspection_rules.known,
@@ -223,6 +226,7 @@ impl From<Stored> for State {
             allocation_groups: stored.allocation_groups,
             allocation_expiries: stored.allocation_expiries,
             deleted_allocations: stored.deleted_allocations,
+            forgotten_allocations: stored.forgotten_allocations,
             templates: Resources::new(stored.templates, stored.deleted_templates),
             inspection_rules: Resources::new(
                 stored.inspection_rules,

@@ -5,16 +5,16 @@ mod group;
 use bessemer_domain::model::allocation::{Allocation, CANDIDATE_NODES_MAX};
 use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::model::order::Terms;
-use bessemer_domain::{CommandBody, FeatureLevel, Invalid, State, Subject};
+use bessemer_domain::{Cause, CommandBody, FeatureLevel, Invalid, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::{ApiError, Failure, allocation};
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
-use crate::operations::page;
 use crate::operations::project;
 use crate::operations::reference::{NodeReference, new_id};
 use crate::operations::resource::expected;
+use crate::operations::{ledger_error, page};
 
 impl Api {
     pub(crate) async fn create_allocation(
@@ -98,6 +98,9 @@ impl Api {
         request: &v1::CreateAllocationRequest,
     ) -> Result<AllocationId, ApiError> {
         let new = AllocationId::new(new_id(&request.id)?);
+        if !request.id.is_empty() {
+            self.check_continuable(new)?;
+        }
         let candidates = request.spec.iter().flat_map(|spec| &spec.candidate_nodes);
         let candidates: Vec<_> = candidates.take(CANDIDATE_NODES_MAX + 1).collect();
         let named = candidates.iter().any(|it| it.parse::<NodeId>().is_err())
@@ -121,6 +124,19 @@ impl Api {
             Some(Subject::Allocation(first)) => first,
             Some(_) | None => new,
         })
+    }
+
+    /// Refuses an id that has events, and whose last sequence the state has dropped. Its history
+    /// would start again, and then fail verification.
+    fn check_continuable(&self, id: AllocationId) -> Result<(), ApiError> {
+        let subject = Subject::Allocation(id);
+        let events =
+            self.ledger.subject_events_after(&subject, 0, 1).map_err(ledger_error::loading)?;
+        if events.is_empty() || self.ledger.look(|state| state.version_of(&subject)) > 0 {
+            return Ok(());
+        }
+        let reason = "is that of an allocation that ended long ago; omit it, or choose a new one";
+        Err(ApiError::from(Invalid::new("id", &id.to_string(), reason)).because(Cause::IdUsed))
     }
 
     /// Submits an idempotent command for the referenced allocation. Returns the allocation that
