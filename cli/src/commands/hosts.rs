@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bessemer_access::token_hash;
+use bessemer_domain::Cause;
 use bessemer_domain::model::site::Credential;
 use bessemer_proto::{message, v1};
 
@@ -198,13 +199,14 @@ async fn retire(
 
 async fn prepare_reboot(
     session: &Session,
-    request: v1::PrepareRebootRequest,
+    mut request: v1::PrepareRebootRequest,
     timeout: Duration,
 ) -> Result<(), Failure> {
     let id = request.id;
     let started = Instant::now();
     let cancel = format!("`bessemer host prepare-reboot {id} --cancel` gives it its nodes back");
     let mut host = session.client.prepare_reboot(request).await?;
+    request.poll = true;
     let mut shown = String::new();
     while !host.message.is_empty() {
         show_wait(&host, &mut shown);
@@ -217,7 +219,11 @@ async fn prepare_reboot(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         let next = session.client.prepare_reboot(request).await;
-        host = next.map_err(|error| Failure::from(error).after_change().hint(&cancel))?;
+        host = next.map_err(|error| {
+            let is_prepared = error.cause() != Some(Cause::RebootEnded.as_str());
+            let failure = Failure::from(error).after_change();
+            if is_prepared { failure.hint(&cancel) } else { failure }
+        })?;
     }
     if session.format.is_data() {
         return session.format.data(&json(&host));

@@ -112,4 +112,12 @@ causes! {
     ///
     /// Remedy: wait for its end.
     NotCancellable = "NOT_CANCELLABLE", None;
+    /// Another host's reboot or retirement must end first.
+    ///
+    /// Remedy: retry when that host is back, or retired.
+    OtherHostBusy = "OTHER_HOST_BUSY", None;
+    /// The preparation of the reboot was cancelled, or the host has restarted already.
+    ///
+    /// Remedy: do not reboot the host without preparing it again.
+    RebootEnded = "REBOOT_ENDED", None;
 }

@@ -136,6 +136,9 @@ impl FeatureLevel {
     /// From this level, ended allocations leave the subjects that conductors follow.
     pub(crate) const FORGETS_ALLOCATIONS: Self = Self(8);
 
+    /// From this level, a host's reboot record decides the drain of its conductor.
+    pub const DERIVES_DRAINS: Self = Self(8);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

@@ -5,7 +5,7 @@ use super::guards::{claimed, known, owned, versioned};
 use super::{
     agent, allocation, chassis, cluster, conductor, hold, inspection_rule, installer, machine,
     management, network, node, observation, port, portgroup, power, provide_and_deploy, provision,
-    rollout, site, stage, step, template, tenure, volume,
+    reboot, rollout, site, stage, step, template, tenure, volume,
 };
 use crate::machine::{Command, CommandBody as Body, Event, State, Subject};
 use crate::model::Invalid;
@@ -149,8 +149,10 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         Body::ExpireConductor { conductor, incarnation } => {
             conductor::leave(state, conductor, *incarnation, Event::ConductorLost {})
         }
-        Body::DrainConductor { conductor, force } => conductor::drain(state, conductor, *force),
-        Body::ResumeConductor { conductor } => conductor::resume(state, conductor),
+        Body::DrainConductor { conductor, force } => conductor::drain(state, conductor, *force)
+            .map(|events| reboot::by_operator(state, conductor, true, events)),
+        Body::ResumeConductor { conductor } => conductor::resume(state, conductor)
+            .map(|events| reboot::by_operator(state, conductor, false, events)),
         Body::ClaimNode { node, conductor, incarnation } => {
             conductor::claim(state, known(state, *node)?, conductor, *incarnation)
         }

@@ -33,6 +33,7 @@ mod portgroup;
 mod power;
 mod provide_and_deploy;
 pub(crate) mod provision;
+mod reboot;
 pub(crate) mod request;
 pub(crate) mod rollout;
 mod rules;

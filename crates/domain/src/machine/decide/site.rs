@@ -17,10 +17,11 @@ pub(super) fn decide(state: &State, commands: &[SiteCommand], now: Timestamp) ->
         }
     }
     commanded.iter().try_for_each(|key| check_site_vlan(state, &site, key))?;
+    let drains = super::reboot::drains(state, &mut site)?;
     let changes = state.site.changes_to(&site).into_iter();
     let events = changes.map(|change| Event::SiteChanged { change: Box::new(change) });
     let events = events.chain(policy_events(state, &site, &commanded));
-    Ok(events.map(|event| (Subject::Cluster, event)).collect())
+    Ok(events.map(|event| (Subject::Cluster, event)).chain(drains).collect())
 }
 
 /// The events for the settings that `decide` reads. `commanded` may have been reset.

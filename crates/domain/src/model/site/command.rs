@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::{Credential, Grant, HostState, Issuer, Phase, Reboot, Service, Site};
-use crate::model::{Rejection, Timestamp};
+use crate::model::{Refused, Timestamp};
 
 /// A change of the site. `members` are the ids of the Raft members, which the state does not hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,11 +77,7 @@ impl Site {
         after.execute(command.clone(), now).is_ok() && after != *self
     }
 
-    pub(crate) fn execute(
-        &mut self,
-        command: SiteCommand,
-        now: Timestamp,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn execute(&mut self, command: SiteCommand, now: Timestamp) -> Result<(), Refused> {
         match command {
             SiteCommand::Set { values } => self.set(values),
             SiteCommand::ReportSettings { member, values, members } => {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Site, Token};
 use crate::model::ids::Incarnation;
-use crate::model::{Invalid, Rejection, Timestamp};
+use crate::model::{Cause, Invalid, Refused, Rejection, Timestamp};
 
 /// The number of hosts that run each optional service.
 pub const SLOTS: usize = 3;
@@ -374,14 +374,17 @@ impl Site {
     }
 
     /// One host at a time, or two operators could take the quorum together.
-    pub(super) fn set_reboot(&mut self, id: u64, reboot: Option<Reboot>) -> Result<(), Rejection> {
+    pub(super) fn set_reboot(&mut self, id: u64, reboot: Option<Reboot>) -> Result<(), Refused> {
         let other = self.running_hosts().find(|(other, it)| *other != id && it.reboot.is_some());
         if let Some((other, _)) = reboot.and(other) {
             let reason = format!(
                 "must wait until host {other} is back from its reboot; `bessemer host \
                  prepare-reboot {other} --cancel` ends that"
             );
-            return Err(Invalid::new("host", &id.to_string(), reason).into());
+            return Err(Refused::new(
+                Invalid::new("host", &id.to_string(), reason),
+                Cause::OtherHostBusy,
+            ));
         }
         let host = self.host_mut(id)?;
         host.reboot = reboot.map(|new| host.reboot.unwrap_or(new));

@@ -4,7 +4,7 @@ use bessemer_domain::model::conductor::Conductor;
 use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::node::{Node, StepStatus};
 use bessemer_domain::model::site::{Host, HostState, Reboot, Service, SiteCommand, settings};
-use bessemer_domain::{CommandBody, Invalid, State, Timestamp};
+use bessemer_domain::{Cause, CommandBody, FeatureLevel, Invalid, State, Timestamp};
 use bessemer_proto::{message, v1};
 use bessemer_wire::{ApiError, Failure};
 
@@ -39,17 +39,36 @@ impl Api {
         if let Some((other, _)) = site.hosts.iter().find(|(_, it)| is_leaving(it)) {
             let reason =
                 format!("must wait until host {other} has retired, which changes the quorum");
-            return Err(Invalid::new("host", &id.to_string(), reason).into());
+            let invalid = Invalid::new("host", &id.to_string(), reason);
+            return Err(ApiError::from(invalid).because(Cause::OtherHostBusy));
         }
         let members = self.members().await;
         let successor = successor(&members, id)?;
         self.check_survives(id, host, &members).await?;
-        let reboot = self.begin_reboot(requester, id, host).await?;
+        if !request.poll {
+            self.begin_reboot(requester, id).await?;
+        }
+        let reboot = self.prepared_reboot(id).await?;
         if members.iter().any(|it| it.id == id && it.leader) {
             self.transfer_leader(requester, v1::TransferLeaderRequest { id: successor }).await?;
         }
         response.message = self.reboot_waits_for(id, reboot).await.unwrap_or_default();
+        // Those checks can take seconds, and a cancellation must not be answered with "safe".
+        self.prepared_reboot(id).await?;
         Ok(response)
+    }
+
+    async fn prepared_reboot(&self, id: u64) -> Result<Reboot, ApiError> {
+        self.latest_site().await?.hosts.get(&id).and_then(|it| it.reboot).ok_or_else(|| {
+            let reason = "is no longer prepared for a reboot: that was cancelled, or has happened";
+            ApiError::from(Invalid::new("host", &id.to_string(), reason))
+                .because(Cause::RebootEnded)
+        })
+    }
+
+    /// Below feature level 8, the drain is a command of its own.
+    fn drains_separately(&self) -> bool {
+        self.ledger.look(State::feature_level) < FeatureLevel::DERIVES_DRAINS
     }
 
     /// Refuses a host that would not come back, or whose peers are about to stop.
@@ -84,12 +103,7 @@ impl Api {
         self.ledger.look(|state| state.conductor(&name).cloned())
     }
 
-    async fn begin_reboot(
-        &self,
-        requester: &Requester,
-        id: u64,
-        host: &Host,
-    ) -> Result<Reboot, ApiError> {
+    async fn begin_reboot(&self, requester: &Requester, id: u64) -> Result<(), ApiError> {
         let caller = || Caller::once(requester.who.actor());
         let conductor = self.recorded_conductor(id);
         let new = message!(Reboot {
@@ -98,18 +112,17 @@ impl Api {
             was_drained: conductor.as_ref().is_some_and(|it| it.draining),
         });
         let drain = conductor
-            .filter(|it| !it.draining)
+            .filter(|it| !it.draining && self.drains_separately())
             .map(|it| CommandBody::DrainConductor { conductor: it.id, force: false });
         if let Some(drain) = drain.clone() {
             self.ledger.look(|state| state.try_command(&caller().command(drain)))?;
         }
-        if host.reboot.is_none() {
-            self.change_site(caller(), SiteCommand::SetReboot { id, reboot: Some(new) }).await?;
-        }
+
+        self.change_site(caller(), SiteCommand::SetReboot { id, reboot: Some(new) }).await?;
         if let Some(drain) = drain {
             self.submit(caller(), drain).await?;
         }
-        Ok(host.reboot.unwrap_or(new))
+        Ok(())
     }
 
     async fn reboot_waits_for(&self, id: u64, reboot: Reboot) -> Option<String> {
@@ -145,6 +158,7 @@ impl Api {
     ) -> Result<(), ApiError> {
         let Some(reboot) = host.reboot else { return Ok(()) };
         if let Some(conductor) = self.recorded_conductor(id)
+            && self.drains_separately()
             && !reboot.was_drained
             && host.state == HostState::Active
         {
