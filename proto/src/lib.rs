@@ -25,6 +25,9 @@ pub mod raft {
 /// The metadata key in which a retry carries the time since the first attempt.
 pub const REPEAT_METADATA: &str = "x-bessemer-repeat-after-milliseconds";
 
+/// The metadata in which a host manager names the file that keeps a service from starting.
+pub const FILE_METADATA: &str = "x-bessemer-file";
+
 /// The key of the metadata in which the response to a health check has the server's version.
 pub const VERSION_METADATA: &str = "x-bessemer-version";
 

@@ -1,6 +1,7 @@
 //! Judges from a node's status whether a request has succeeded.
 
 use bessemer_proto::v1::{Node, NodeStatus, Operation, PowerState};
+use bessemer_runtime::text::legacy;
 
 /// The condition to wait for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,14 +53,15 @@ impl Goal {
     /// The operation of the node's status, if this goal is about its result.
     pub(crate) fn operation_in<'a>(&self, node: &'a Node) -> Option<&'a Operation> {
         let operation = node.status.as_ref()?.operation.as_deref()?;
-        let is_power = operation.kind.starts_with("power ");
-        let is_setting = operation.kind.starts_with("set ");
+        let category = match operation.category.as_str() {
+            "" => legacy::category(&operation.kind),
+            category => category,
+        };
         let is_about_it = match self {
-            Self::State(_) | Self::Staged | Self::Cleaned => !is_power && !is_setting,
-            Self::Power(state) => {
-                is_power && operation.kind.ends_with(" off") == (*state == PowerState::Off)
-            }
-            Self::Managed => is_setting,
+            Self::State(_) | Self::Staged | Self::Cleaned => category == "provision",
+            Self::Power(PowerState::Off) => category == "power_off",
+            Self::Power(_) => category == "power_on",
+            Self::Managed => category == "setting",
             Self::Rest => operation.kind == "abort",
         };
         is_about_it.then_some(operation)

@@ -3,6 +3,9 @@
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
+use bessemer_runtime::text::legacy;
+pub(crate) use bessemer_runtime::text::legacy::{LOGIN_ADVICE, NO_ANSWER};
+
 /// A failed hardware operation.
 #[derive(Debug, thiserror::Error)]
 pub enum HardwareError {
@@ -75,12 +78,6 @@ pub enum HardwareError {
     },
 }
 
-/// Part of the message of every error for credentials that a BMC has rejected.
-pub(crate) const LOGIN_ADVICE: &str = "the BMC rejects the login";
-
-/// The start of the answer for a request that was sent and has timed out.
-pub(crate) const NO_ANSWER: &str = "no answer";
-
 fn hardware_type(driver: &str) -> String {
     match driver {
         "" => "this node's hardware type".to_owned(),
@@ -93,13 +90,13 @@ impl HardwareError {
     /// locked.
     #[must_use]
     pub fn is_login_rejected(&self) -> bool {
-        matches!(self, Self::Bmc { answer, retryable: false, .. } if answer.contains(LOGIN_ADVICE))
+        matches!(self, Self::Bmc { answer, retryable: false, .. } if legacy::is_login_rejected(answer))
     }
 
     /// Whether the request has timed out, so that the BMC may still carry it out.
     #[must_use]
     pub fn is_unanswered(&self) -> bool {
-        matches!(self, Self::Bmc { answer, .. } if answer.starts_with(NO_ANSWER))
+        matches!(self, Self::Bmc { answer, .. } if legacy::is_unanswered(answer))
     }
 
     /// Whether trying again without a change by the operator can help.

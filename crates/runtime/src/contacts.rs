@@ -6,6 +6,8 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use bessemer_text::legacy;
+
 /// Anyone can cause a contact, so their number and size are bounded.
 const CONTACTS_MAX: usize = 1000;
 const TEXT_CHARS_MAX: usize = 300;
@@ -33,6 +35,8 @@ pub struct Contact {
     pub node: String,
     /// The error, if there is one, or a download's position.
     pub text: String,
+    /// A download's file, the end of the piece that was served, and the file's size.
+    pub download: Option<(String, u64, u64)>,
 }
 
 impl Contact {
@@ -43,8 +47,18 @@ impl Contact {
             kind: kind.to_owned(),
             address: address.map(|it| it.to_canonical()),
             node: node.to_owned(),
-            text: text.chars().filter(|it| !it.is_control()).take(TEXT_CHARS_MAX).collect(),
+            text: bounded(text),
+            download: None,
         }
+    }
+
+    /// Adds the position of a download. Older releases send no `file`, and only the text.
+    #[must_use]
+    pub fn with_download(mut self, file: &str, end: u64, size: u64) -> Self {
+        let given =
+            if file.is_empty() { legacy::download(&self.text) } else { Some((file, end, size)) };
+        self.download = given.map(|(file, end, size)| (bounded(file), end, size));
+        self
     }
 
     /// Records it. A repetition replaces the earlier one.
@@ -65,6 +79,10 @@ pub fn recent(node: &str, within: Duration) -> Vec<Contact> {
     let recent = lock();
     let recent = recent.iter().rev().take_while(|(at, _)| at.elapsed() <= within).map(|it| &it.1);
     recent.filter(|it| it.node.is_empty() || it.node == node).cloned().collect()
+}
+
+fn bounded(text: &str) -> String {
+    text.chars().filter(|it| !it.is_control()).take(TEXT_CHARS_MAX).collect()
 }
 
 fn lock() -> MutexGuard<'static, VecDeque<(Instant, Contact)>> {

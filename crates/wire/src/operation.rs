@@ -1,6 +1,7 @@
 //! Operations as callers see them.
 
 use bessemer_domain::State;
+use bessemer_domain::model::node::PowerTarget;
 use bessemer_domain::model::operation::{Operation, OperationKind};
 use bessemer_proto::v1;
 
@@ -13,6 +14,15 @@ pub const STATES: [&str; 5] = ["running", "succeeded", "failed", "aborted", "sup
 #[must_use]
 pub fn state_of(operation: &Operation) -> &'static str {
     operation.end.as_ref().map_or("running", |end| end.result.state.as_str())
+}
+
+const fn category_of(kind: &OperationKind) -> &'static str {
+    match kind {
+        OperationKind::Power { target: PowerTarget::Off | PowerTarget::SoftOff, .. } => "power_off",
+        OperationKind::Power { .. } => "power_on",
+        OperationKind::Management(_) => "setting",
+        _ => "provision",
+    }
 }
 
 fn text(id: Option<impl ToString>) -> String {
@@ -36,6 +46,7 @@ pub fn to_proto(state: &State, operation: &Operation) -> v1::Operation {
     message.node_id = operation.node.to_string();
     message.node_name = text(state.node(operation.node).and_then(|node| node.name.as_ref()));
     message.kind = order.kind.to_string();
+    category_of(&order.kind).clone_into(&mut message.category);
     state_of(operation).clone_into(&mut message.state);
     message.actor.clone_from(&operation.actor);
     message.rollout_id = text(order.rollout);

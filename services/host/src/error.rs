@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use bessemer_runtime::telemetry::TelemetryError;
 use bessemer_runtime::tls::{InvalidTls, InvalidUrl};
 
-use crate::manager::SELF_REPAIR;
 use crate::plan::dnsmasq::Unservable;
 use crate::plan::watchdog::Fault;
 
@@ -28,7 +27,7 @@ pub enum Error {
     NotUpdated { file: &'static str, reason: String },
     #[error("{program} would not start again: {reason}")]
     WouldNotStart { program: &'static str, reason: String },
-    #[error("the NATS server {0}; {SELF_REPAIR}")]
+    #[error("the NATS server {0}; the manager restarts it until it works")]
     Nats(Fault),
     #[error("the NATS server is stopped until the disk of {} has free space", .0.display())]
     DiskFull(PathBuf),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bessemer_client::Error;
+use bessemer_domain::Reason;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::preview_changes_request::Change;
 use bessemer_proto::v1::preview_changes_request::change::Request;
@@ -10,6 +11,7 @@ use bessemer_proto::v1::preview_changes_response::Outcome;
 use bessemer_proto::v1::{
     DeploymentSpec, NodeOrder, PowerTarget, PreviewChangesRequest, SetNodePowerRequest,
 };
+use bessemer_runtime::text::legacy;
 use tonic::Code;
 
 use super::difference::Step;
@@ -26,7 +28,14 @@ const CHANGES_MAX: usize = 1000;
 const FULL_CHECK_NEEDS: &str = "needs an operator without a project, and members of version 0.3.0";
 
 /// A fault of the site, for which version 0.2.0 did not fail a valid manifest.
-const NO_RAMDISK: &str = "there is no deploy ramdisk";
+fn lacks_ramdisk(outcome: &Outcome) -> bool {
+    let reason = if outcome.reason.is_empty() {
+        legacy::failure_reason(&outcome.refusal)
+    } else {
+        Some(outcome.failure_reason.as_str())
+    };
+    reason == Some(Reason::NoDeployRamdisk.as_str())
+}
 
 /// The requests for one manifest.
 struct Trial {
@@ -83,7 +92,7 @@ impl Reconciler<'_> {
             if outcome.refusal.is_empty() {
                 continue;
             }
-            if (is_enrolled || outcome.refusal.contains(NO_RAMDISK)) && !is_strict {
+            if (is_enrolled || lacks_ramdisk(&outcome)) && !is_strict {
                 let warning = format!("{name} cannot be deployed: {}", outcome.refusal);
                 eprintln!("warning: {} (--strict makes this an error)", escaped(&warning));
             } else {

@@ -9,6 +9,7 @@ use bessemer_hardware::redfish::transcript;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{PowerState, PowerTarget};
 use bessemer_proto::{message, v1};
+use bessemer_runtime::text::legacy;
 use serde_json::json;
 
 use super::interrupts::note;
@@ -154,7 +155,7 @@ fn judge_console(run: &Run<'_>, server: &Server, has_booted: bool) {
     let evidence = run.evidence.borrow();
     let lines = || evidence.logs.iter().flat_map(|it| &it.1);
     let shown: Vec<_> = lines().filter(|it| it.source == "console").collect();
-    let error = lines().find_map(|it| it.text.strip_prefix("console not recorded: "));
+    let error = lines().find_map(|it| legacy::console_error(&it.text));
     let shows_ramdisk = shown.iter().any(|it| it.text.to_lowercase().contains("bessemer"));
     let (result, detail) = match (shown.last(), error) {
         _ if shows_ramdisk && has_booted => (Outcome::Ok, format!("{} lines", shown.len())),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bessemer_runtime::text::legacy;
 use reqwest::{StatusCode, Url};
 use serde_json::{Map, Value, json};
 
@@ -106,7 +107,7 @@ impl Drive {
         let first = Box::pin(drive.insert_once(service, url, entitled)).await;
         // A drive that shows no medium may still be connected to its last one.
         let is_conflict = matches!(&first, Err(HardwareError::Bmc { answer, .. })
-            if answer.starts_with("409") || answer.starts_with("500"));
+            if matches!(legacy::http_status(answer), Some(409 | 500)));
         if matches!(first, Ok(Insertion::Done)) || !(is_conflict || drive.has_image()?) {
             return first;
         }

@@ -221,6 +221,9 @@ impl std::error::Error for ApiError {}
 
 /// The details of a rejection that was stored without them.
 fn legacy_details(failure: &Failure) -> Option<Box<Details>> {
+    if let Failure::Rejected(Rejection::AlreadyExists { holder, .. }) = failure {
+        return legacy::is_id_used(holder).then(|| Box::new(Cause::IdUsed.into()));
+    }
     let Failure::Rejected(Rejection::Invalid(it)) = failure else { return None };
     let (cause, fields) = legacy::cause_of_invalid(&it.field, &it.value, &it.reason)?;
     let details = Details::from(Cause::named(cause)?);

@@ -12,16 +12,23 @@ AnyGoal = TypeVar("AnyGoal", bound=Callable[[Node], bool])
 _ATTRIBUTE = "_follows"
 
 
-def is_power(operation: Operation) -> bool:
-    return operation.kind.startswith("power ")
+def category(operation: Operation) -> str:
+    return operation.category or _legacy_category(operation.kind)
+
+
+def _legacy_category(kind: str) -> str:
+    """Members up to 0.3.0 send only the kind."""
+    if kind in ("power off", "power soft off"):
+        return "power_off"
+    return {"power": "power_on", "set": "setting"}.get(kind.partition(" ")[0], "provision")
 
 
 def is_setting(operation: Operation) -> bool:
-    return operation.kind.startswith("set ")
+    return category(operation) == "setting"
 
 
 def is_provisioning(operation: Operation) -> bool:
-    return not (is_power(operation) or is_setting(operation))
+    return category(operation) == "provision"
 
 
 def follows(test: Callable[[Operation], bool]) -> Callable[[AnyGoal], AnyGoal]:

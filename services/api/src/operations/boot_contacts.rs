@@ -26,7 +26,16 @@ impl Api {
         recent.sort_by_key(|it| it.node.is_empty());
         let contacts = recent.into_iter().take(CONTACTS_MAX).map(|it| {
             let address = it.address.map(|it| it.to_string()).unwrap_or_default();
-            message!(v1::BootContact { kind: it.kind, address, node_id: it.node, text: it.text })
+            let (file, end_byte, size_bytes) = it.download.unwrap_or_default();
+            message!(v1::BootContact {
+                kind: it.kind,
+                address,
+                node_id: it.node,
+                text: it.text,
+                file,
+                end_byte,
+                size_bytes
+            })
         });
         Ok(message!(v1::ListBootContactsResponse { contacts: contacts.collect() }))
     }
@@ -41,7 +50,9 @@ impl Api {
             return Err(Invalid::new("kind", &contact.kind, "is not `script` or `download`").into());
         }
         let address = contact.address.parse().ok();
-        Contact::new(&contact.kind, address, &node.to_string(), &contact.text).record();
+        Contact::new(&contact.kind, address, &node.to_string(), &contact.text)
+            .with_download(&contact.file, contact.end_byte, contact.size_bytes)
+            .record();
         Ok(v1::ReportBootContactResponse::default())
     }
 }

@@ -3,9 +3,10 @@
 use std::time::{Duration, Instant};
 
 use bessemer_domain::model::site::{Host, Site, ports};
-use bessemer_proto::v1;
 use bessemer_proto::v1::host_service_client::HostServiceClient;
+use bessemer_proto::{FILE_METADATA, v1};
 use bessemer_runtime::clock::Reading;
+use bessemer_runtime::text::legacy;
 use bessemer_runtime::tls::{Transport, unauthenticated_channel};
 use tonic::Status;
 use tonic::transport::Channel;
@@ -50,13 +51,21 @@ pub(crate) fn is_refusal(status: &Status) -> bool {
     status.code() == tonic::Code::FailedPrecondition
 }
 
+/// A configuration file with which its service would not start.
+pub(crate) struct Obstacle {
+    pub(crate) file: String,
+    pub(crate) message: String,
+}
+
 /// The reason why the host's services would not start again. A host that does not respond has none:
 /// it may need the reboot.
-pub(crate) async fn restart_obstacle(transport: &Transport, host: &Host) -> Option<String> {
+pub(crate) async fn restart_obstacle(transport: &Transport, host: &Host) -> Option<Obstacle> {
     let request = bessemer_proto::message!(v1::CheckChangeRequest { restart: true });
     let status =
         within(TIMEOUT, client(transport, host).ok()?.check_change(request)).await.err()?;
-    is_refusal(&status).then(|| status.message().to_owned())
+    let named = status.metadata().get(FILE_METADATA).and_then(|it| it.to_str().ok());
+    let file = named.unwrap_or_else(|| legacy::file_of_objection(status.message())).to_owned();
+    is_refusal(&status).then(|| Obstacle { file, message: status.message().to_owned() })
 }
 
 /// Each running host's objection to a change, if it has one or does not respond.

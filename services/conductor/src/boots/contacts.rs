@@ -47,8 +47,11 @@ impl Boots {
         });
         let answers = join_all(asked).await.into_iter().flatten();
         let of_members = answers.flat_map(|it| it.into_inner().contacts);
-        let of_members = of_members
-            .map(|it| Contact::new(&it.kind, it.address.parse().ok(), &it.node_id, &it.text));
+        let of_members =
+            of_members.map(|it| {
+                Contact::new(&it.kind, it.address.parse().ok(), &it.node_id, &it.text)
+                    .with_download(&it.file, it.end_byte, it.size_bytes)
+            });
         contacts::recent(&node.to_string(), within).into_iter().chain(of_members).collect()
     }
 
@@ -61,7 +64,8 @@ impl Boots {
             at.elapsed() >= REPORT_INTERVAL || (end == size && *before != text)
         };
         if reported.as_ref().is_none_or(is_due) {
-            self.report(Contact::new(contacts::DOWNLOAD, None, &node.to_string(), &text));
+            let contact = Contact::new(contacts::DOWNLOAD, None, &node.to_string(), &text);
+            self.report(contact.with_download(name, end, size));
             *reported = Some((Instant::now(), text));
         }
     }
@@ -71,8 +75,17 @@ impl Boots {
         let Some(members) = &self.members else { return };
         let mut client = ConductorServiceClient::new(members.current().channel);
         let address = contact.address.map(|it| it.to_string()).unwrap_or_default();
-        let Contact { kind, node, text, .. } = contact;
-        let contact = message!(BootContact { kind, address, node_id: node, text });
+        let Contact { kind, node, text, download, .. } = contact;
+        let (file, end_byte, size_bytes) = download.unwrap_or_default();
+        let contact = message!(BootContact {
+            kind,
+            address,
+            node_id: node,
+            text,
+            file,
+            end_byte,
+            size_bytes
+        });
         tokio::spawn(async move { timeout(TIMEOUT, client.report_boot_contact(contact)).await });
     }
 }

@@ -64,14 +64,6 @@ pub(super) struct RemoteDownload {
     pub(super) size: u64,
 }
 
-impl RemoteDownload {
-    fn parse(text: &str) -> Option<Self> {
-        let (name, position) = text.split_once(" up to byte ")?;
-        let (end, size) = position.split_once(" of ")?;
-        Some(Self { name: name.to_owned(), end: end.parse().ok()?, size: size.parse().ok()? })
-    }
-}
-
 impl fmt::Display for RemoteDownload {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{} up to byte {} of {}", self.name, self.end, self.size)
@@ -116,7 +108,8 @@ impl Evidence {
             .into_iter()
             .next()
             .filter(|_| is_remote)
-            .and_then(|it| RemoteDownload::parse(&it.text));
+            .and_then(|it| it.download)
+            .map(|(name, end, size)| RemoteDownload { name, end, size });
         self.remote_download = download.or_else(|| self.remote_download.take());
         let (scripts, refusals): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|it| it.kind == contacts::SCRIPT);

@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 pub use self::retirement::is_retired;
 pub use self::server::client;
 use self::services::Services;
-pub use self::services::{NATS, NETWORK_BOOT, SELF_REPAIR, check_network_boot};
+pub use self::services::{NATS, NETWORK_BOOT, check_network_boot};
 use crate::certificates::{self, Renew};
 use crate::checks::Checks;
 use crate::files::record::{RETIRED_FILE, Record};
@@ -165,8 +165,10 @@ impl Manager {
     /// Records the result of a task, for `doctor`.
     fn report(&self, task: &str, result: Result<(), Error>) {
         self.status.send_modify(|status| {
+            status.repairing.retain(|it| it != task);
             status.errors.remove(task);
             let Err(error) = result else { return };
+            status.repairing.extend(matches!(error, Error::Nats(_)).then(|| task.to_owned()));
             let error = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
             tracing::warn!(task, error, "a task of the host manager fails");
             status.errors.insert(task.to_owned(), error);

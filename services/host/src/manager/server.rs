@@ -8,10 +8,11 @@ use bessemer_access::GuardLayer;
 use bessemer_domain::model::site::{Credential, Host, Phase, ports};
 use bessemer_proto::v1::host_service_client::HostServiceClient;
 use bessemer_proto::v1::host_service_server::{HostService, HostServiceServer};
-use bessemer_proto::{message, v1};
+use bessemer_proto::{FILE_METADATA, message, v1};
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::{Peer, Transport};
 use tokio_util::sync::CancellationToken;
+use tonic::metadata::MetadataValue;
 use tonic::service::Routes;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
@@ -112,7 +113,14 @@ impl HostService for Manager {
         }
         if restart {
             for service in Service::ALL {
-                let refused = |it| Status::failed_precondition(format!("{}: {it}", service.file()));
+                let refused = |it| {
+                    let mut status =
+                        Status::failed_precondition(format!("{}: {it}", service.file()));
+                    status
+                        .metadata_mut()
+                        .insert(FILE_METADATA, MetadataValue::from_static(service.file()));
+                    status
+                };
                 self.check_config(service).await.map_err(refused)?;
             }
             return Ok(Response::new(v1::CheckChangeResponse::default()));

@@ -13,9 +13,6 @@ use crate::files::HostDirs;
 use crate::plan::dnsmasq::Unservable;
 use crate::plan::{DaemonPlan, dnsmasq, nats};
 
-/// The end of an error in a host's status that may pass without an operator.
-pub const SELF_REPAIR: &str = "the manager restarts it until it works";
-
 /// The names of the services in a host's status.
 pub const NATS: &str = "nats";
 pub const NETWORK_BOOT: &str = "network boot";

@@ -102,7 +102,7 @@ async fn until_services_run(
             let status = status.map_err(|_| stopped(systemd::MANAGER))?.into_inner();
             let error = status.errors.get(name);
             if let Some(error) = error
-                && (!error.ends_with(manager::SELF_REPAIR) || Instant::now() >= deadline)
+                && (!status.repairing.iter().any(|it| it == name) || Instant::now() >= deadline)
             {
                 return Err(Failure::failed(format!("{name} is not running: {error}"))
                     .hint("the other services run; fix the cause, and repeat the command"));

@@ -3,23 +3,11 @@
 use std::collections::BTreeMap;
 
 use bessemer_proto::v1::{Node, NodeStatus};
+use bessemer_runtime::text::legacy::{cause_in, without_contexts};
 
 use super::examine::{examples, label};
 
 const CAUSE_CHARS_MAX: usize = 400;
-
-/// The starts of the parts of an error that only say where it happened.
-const CONTEXTS: [&str; 9] = [
-    "BMC ",
-    "GET /",
-    "POST /",
-    "PATCH /",
-    "PUT /",
-    "DELETE /",
-    "error sending request",
-    "client error (",
-    "tcp connect error",
-];
 
 /// A finding's message and advice for each cause, the most frequent first.
 pub(super) fn by_cause(nodes: &[Node]) -> Vec<(String, String)> {
@@ -60,25 +48,9 @@ fn problem(status: &NodeStatus) -> Option<(String, &str)> {
     (!retried.is_empty()).then(|| ("retrying".to_owned(), retried.as_str()))
 }
 
-/// The part of an error that tells it from others with the same reason.
-pub(super) fn cause_in(error: &str) -> &str {
-    // A later failure, such as that of the power-off, is not the cause.
-    let error = error.split("; then: ").next().unwrap_or(error);
-    let after = |mark| error.split_once(mark).map(|it| it.1);
-    let cause = after("likely cause: ").or_else(|| after("; last: ")).unwrap_or(error);
-    cause.split(". Seen: ").next().unwrap_or(cause)
-}
-
-/// An error from its cause on. Only known contexts are dropped, because BMCs and plug-ins word
-/// their messages in any way.
+/// An error from its cause on.
 pub(crate) fn headline(error: &str) -> String {
-    let mut cause = cause_in(error);
-    while let Some((context, rest)) = cause.split_once(": ")
-        && CONTEXTS.iter().any(|start| context.starts_with(start))
-    {
-        cause = rest;
-    }
-    shortened(cause)
+    shortened(without_contexts(cause_in(error)))
 }
 
 /// A cause without what differs between nodes: addresses, ids, sizes and times. An HTTP status

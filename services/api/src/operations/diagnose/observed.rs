@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, HashMap};
 
 use bessemer_proto::v1::{Node, NodeProbe, NodeStatus};
+use bessemer_runtime::text::legacy::cause_in;
 use bessemer_wire::redact;
 
-use super::causes::{cause_in, pattern, shortened};
+use super::causes::{pattern, shortened};
 use super::examine::{Finding, Subject, examples, label};
 
 pub(super) fn findings(nodes: &[Node], probes: &[NodeProbe]) -> Vec<Finding> {

@@ -5,7 +5,7 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::ProvisionState;
 use bessemer_domain::model::resource::Edit;
 use bessemer_domain::queries::warnings::of_network;
-use bessemer_domain::{CommandBody, Invalid, Rejection, State};
+use bessemer_domain::{Cause, CommandBody, Invalid, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::preview_changes_request::change::Request;
 use bessemer_proto::v1::preview_changes_response::Outcome;
@@ -40,7 +40,13 @@ impl Api {
                 Ok(warning) => {
                     Outcome { warnings: warning.into_iter().collect(), ..Outcome::default() }
                 }
-                Err(failure) => Outcome { refusal: failure.to_string(), ..Outcome::default() },
+                Err(failure) => Outcome {
+                    refusal: failure.to_string(),
+                    reason: failure.reason(),
+                    cause: failure.cause().map_or("", Cause::as_str).to_owned(),
+                    failure_reason: failure.metadata().remove("failure_reason").unwrap_or_default(),
+                    ..Outcome::default()
+                },
             });
             tokio::task::coop::consume_budget().await;
         }

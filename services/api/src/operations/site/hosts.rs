@@ -209,7 +209,8 @@ impl Api {
         let others: Vec<_> = site.running_hosts().filter(|it| it.0 != id).collect();
         let checks = others.iter().map(|it| hosts::restart_obstacle(&self.transport, it.1));
         for ((other, _), obstacle) in others.iter().zip(join_all(checks).await) {
-            if let Some(obstacle) = obstacle.filter(|it| it.starts_with("api.toml")) {
+            if let Some(obstacle) = obstacle.filter(|it| it.file == "api.toml").map(|it| it.message)
+            {
                 let reason = format!(
                     "may be needed for the quorum; repair or retire host {other} first, or use \
                      --force: {obstacle}"

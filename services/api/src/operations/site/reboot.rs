@@ -87,7 +87,7 @@ impl Api {
         }
         // That status is some seconds old, and a script may have edited a file just now.
         if let Some(obstacle) = hosts::restart_obstacle(&self.transport, host).await {
-            return Err(refuse(obstacle));
+            return Err(refuse(obstacle.message));
         }
         for member in members.iter().filter(|it| it.up == Some(true)) {
             let status = members::status(&self.transport, &member.address).await.ok().flatten();

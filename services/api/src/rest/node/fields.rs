@@ -5,6 +5,7 @@ use bessemer_domain::Timestamp;
 use bessemer_domain::model::node::{
     BootMode, Fault, JsonMap, Node, PlanKind, PowerState, PowerTarget, ProvisionState, StepStatus,
 };
+use bessemer_runtime::text::legacy;
 use bessemer_wire::{mask, redact};
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -131,8 +132,7 @@ const FIELDS: &[F] = &[
 
 /// Clients distinguish an abort from a failure by Ironic's wording.
 fn last_error(node: &Node) -> FieldValue<'_> {
-    let error =
-        node.last_error.as_ref().map(|it| it.replace("was ended by `abort`", "was aborted"));
+    let error = node.last_error.as_deref().map(legacy::with_ironic_abort);
     let errors = error
         .into_iter()
         .chain(node.management.failure.clone())

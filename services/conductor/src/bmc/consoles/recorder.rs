@@ -12,6 +12,7 @@ use bessemer_domain::model::node::Step;
 use bessemer_domain::model::site::settings;
 use bessemer_hardware::SerialConsole;
 use bessemer_runtime::chain;
+use bessemer_runtime::text::legacy::NO_CONSOLE;
 use futures::FutureExt;
 use tokio::io::{AsyncReadExt, DuplexStream};
 use tokio::sync::mpsc;
@@ -65,11 +66,7 @@ impl Consoles {
         let end = end.boxed().shared();
         while end.clone().now_or_never().is_none() {
             let Err(error) = Box::pin(self.record_once(node, end.clone())).await else { continue };
-            self.logs.append(
-                node,
-                Source::Conductor,
-                &format!("console not recorded: {}", chain(&error)),
-            );
+            self.logs.append(node, Source::Conductor, &format!("{NO_CONSOLE}{}", chain(&error)));
             let pause = if error.is_retryable() { RETRY_PAUSE } else { Duration::MAX };
             timeout(pause, end.clone()).await.ok();
         }
