@@ -11,6 +11,7 @@ use crate::limit::Limits;
 use crate::oidc::Provider;
 use crate::refusal::{Refusal, Refused};
 use crate::table::Need;
+use crate::token_error::TokenError;
 use crate::{Identity, RateLimits, Role, RuleSource, SiteRules, TokenEntry, Tokens, token_hash};
 
 /// Self-declared names are truncated to this length.
@@ -215,18 +216,19 @@ impl Guard {
             Err(why) => {
                 let address = peer.map(|peer| peer.address);
                 self.attempt(what, address)?;
-                let refusal = Refusal::Unauthenticated { what: what.to_owned(), why };
+                let refusal =
+                    Refusal::Unauthenticated { what: what.to_owned(), why: why.to_string() };
                 self.refused.note(&refusal, address);
                 Err(refusal)
             }
         }
     }
 
-    async fn holder(&self, token: &str) -> Result<Identity, String> {
+    async fn holder(&self, token: &str) -> Result<Identity, TokenError> {
         let site = self.site();
         let hash = token_hash(token);
         if site.revoked_tokens.contains(&hash) {
-            return Err("the token has been revoked".to_owned());
+            return Err(TokenError::Revoked);
         }
         let in_file = self.tokens.as_ref().and_then(|tokens| tokens.identity(token));
         if let Some(identity) = in_file.or_else(|| site.tokens.get(&hash)?.holder_now()) {
@@ -234,8 +236,7 @@ impl Guard {
         }
         match &self.provider {
             Some(provider) if Provider::is_jwt(token) => provider.identity(token).await,
-            _ => Err("the token is not in this service's token_file or the ledger, or has expired"
-                .to_owned()),
+            _ => Err(TokenError::Unknown),
         }
     }
 

@@ -17,6 +17,7 @@ mod refusal;
 mod site;
 pub mod table;
 mod token;
+mod token_error;
 
 pub use guard::{Guard, SiteToken, Who};
 pub use identity::{AUDITOR, Identity, InvalidIdentity, Role};

@@ -12,6 +12,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bessemer_wire::format_version::TextFormat;
 use sha2::{Digest, Sha256};
 
+use crate::identity::InvalidIdentity;
 use crate::{AUDITOR, Identity, Role};
 
 const FORMAT: TextFormat = TextFormat { name: "bessemer-tokens", version: 1 };
@@ -21,6 +22,23 @@ const PREFIX: &str = "bsm_";
 
 /// The minimum interval between reloads of the file, which happen when a token is presented.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+
+/// An invalid line of a token file.
+#[derive(Debug, thiserror::Error)]
+enum LineError {
+    #[error("`{role}` is a service role, which requires a certificate")]
+    ServiceRole { role: String },
+    #[error("`{word}` is not in seconds since 1970")]
+    Expiry { word: String },
+    #[error("the value after `sha256:` is not 64 hexadecimal digits")]
+    Digest,
+    #[error("it holds a word that is not one of project=, expires= and sha256:")]
+    UnknownWord,
+    #[error("it has no `sha256:`; `bessemer token issue` makes such lines")]
+    NoDigest,
+    #[error(transparent)]
+    Identity(#[from] InvalidIdentity),
+}
 
 /// The holder of a token, and its expiry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -152,12 +170,11 @@ fn parse(text: &str) -> Result<Entries, String> {
     if problems.is_empty() { Ok(entries) } else { Err(problems.join("; ")) }
 }
 
-fn entry(line: &str) -> Result<([u8; 32], TokenEntry), String> {
+fn entry(line: &str) -> Result<([u8; 32], TokenEntry), LineError> {
     let mut words = line.split_whitespace();
     let (name, role) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-    if role != AUDITOR && !role.parse::<Role>().map_err(|error| error.to_string())?.is_of_a_person()
-    {
-        return Err(format!("`{role}` is a service role, which requires a certificate"));
+    if role != AUDITOR && !role.parse::<Role>()?.is_of_a_person() {
+        return Err(LineError::ServiceRole { role: role.to_string() });
     }
     let (mut project, mut expires_unix_seconds, mut hash) = (None, None, None);
     for word in words {
@@ -165,22 +182,19 @@ fn entry(line: &str) -> Result<([u8; 32], TokenEntry), String> {
             project = Some(value);
         } else if let Some(value) = word.strip_prefix("expires=") {
             let seconds =
-                value.parse().map_err(|_| format!("`{word}` is not in seconds since 1970"))?;
+                value.parse().map_err(|_| LineError::Expiry { word: word.to_string() })?;
             expires_unix_seconds = Some(seconds);
         } else if let Some(value) = word.strip_prefix("sha256:") {
             let mut digest = [0; 32];
-            hex::decode_to_slice(value, &mut digest)
-                .map_err(|_| "the value after `sha256:` is not 64 hexadecimal digits".to_owned())?;
+            hex::decode_to_slice(value, &mut digest).map_err(|_| LineError::Digest)?;
             hash = Some(digest);
         } else {
             // Do not quote the word: it may be a token that was pasted by mistake.
-            return Err(
-                "it holds a word that is not one of project=, expires= and sha256:".to_owned()
-            );
+            return Err(LineError::UnknownWord);
         }
     }
-    let hash = hash.ok_or("it has no `sha256:`; `bessemer token issue` makes such lines")?;
-    let identity = Identity::parse(role, name, project).map_err(|error| error.to_string())?;
+    let hash = hash.ok_or(LineError::NoDigest)?;
+    let identity = Identity::parse(role, name, project)?;
     Ok((hash, TokenEntry { identity, expires_unix_seconds }))
 }
 

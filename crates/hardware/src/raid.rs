@@ -7,6 +7,15 @@ const MIB: u64 = 1 << 20;
 /// Space that a controller keeps on each drive for its metadata.
 const RESERVED_BYTES: u64 = 512 * MIB;
 
+/// A volume that the controllers cannot hold.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum PlacementError {
+    #[error("logical_disks[{index}] has the unknown raid_level `{level}`")]
+    Level { index: usize, level: String },
+    #[error("logical_disks[{index}] fits on no controller; available: {available}")]
+    NoRoom { index: usize, available: String },
+}
+
 /// A RAID level.
 #[derive(Debug)]
 pub(crate) struct Level {
@@ -196,7 +205,7 @@ impl Placement<'_> {
 pub(crate) fn plan<'a>(
     controllers: &'a [Controller],
     wanted: &'a [WantedVolume],
-) -> Result<Vec<Placement<'a>>, String> {
+) -> Result<Vec<Placement<'a>>, PlacementError> {
     // A volume uses only as much of each drive as its smallest one has.
     place_all(controllers, wanted, Sizes::Equal)
         .or_else(|_| place_all(controllers, wanted, Sizes::Any))
@@ -214,16 +223,15 @@ fn place_all<'a>(
     controllers: &'a [Controller],
     wanted: &'a [WantedVolume],
     sizes: Sizes,
-) -> Result<Vec<Placement<'a>>, String> {
+) -> Result<Vec<Placement<'a>>, PlacementError> {
     // Named drives are reserved first, and `MAX` takes what is left.
     let mut order: Vec<_> = wanted.iter().enumerate().collect();
     order.sort_by_key(|(_, volume)| (volume.size_bytes.is_none(), volume.drives.is_empty()));
     let (mut indexes, mut placed) = (Vec::new(), Vec::new());
     for (index, volume) in order {
         let level = LEVELS.iter().find(|level| level.name == volume.level);
-        let level = level.ok_or_else(|| {
-            format!("logical_disks[{index}] has the unknown raid_level `{}`", volume.level)
-        })?;
+        let level = level
+            .ok_or_else(|| PlacementError::Level { index, level: volume.level.to_string() })?;
         let allowed = || {
             controllers.iter().enumerate().filter(|(_, controller)| {
                 volume.controller.as_ref().is_none_or(|id| *id == controller.id)
@@ -259,12 +267,7 @@ fn place_all<'a>(
                 },
             )
         });
-        let unplaced = || {
-            format!(
-                "logical_disks[{index}] fits on no controller; available: {}",
-                describe(controllers)
-            )
-        };
+        let unplaced = || PlacementError::NoRoom { index, available: describe(controllers) };
         placed.push(placement.ok_or_else(unplaced)?);
         indexes.push(index);
     }
@@ -424,7 +427,10 @@ mod tests {
         }
     }
 
-    fn drives(controller: Controller, wanted: &[WantedVolume]) -> Result<Vec<String>, String> {
+    fn drives(
+        controller: Controller,
+        wanted: &[WantedVolume],
+    ) -> Result<Vec<String>, PlacementError> {
         let ids = |placement: &Placement<'_>| {
             let ids: String = placement.drives.iter().map(|drive| drive.disk.id.as_str()).collect();
             if placement.existing.is_some() { format!("{ids} exists") } else { ids }
@@ -473,7 +479,7 @@ mod tests {
             ["01", "01"]
         );
         let error = drives(controller(), &[ssd(true, Some(100)), ssd(false, None)]).unwrap_err();
-        assert!(error.starts_with("logical_disks[1] fits on no controller"), "{error}");
+        assert!(error.to_string().starts_with("logical_disks[1] fits on no controller"), "{error}");
         assert!(drives(controller(), &[ssd(true, Some(300)), ssd(true, Some(300))]).is_err());
     }
 
@@ -493,13 +499,18 @@ mod tests {
         assert_eq!(drives(with_mirror(), &two).unwrap(), ["01 exists", "23"]);
         let ssd = WantedVolume { rotational: Some(false), ..wanted("0", None) };
         assert!(
-            drives(with_mirror(), &[ssd]).unwrap_err().contains("`0` (400 GiB SAS ssd, in use)")
+            drives(with_mirror(), &[ssd])
+                .unwrap_err()
+                .to_string()
+                .contains("`0` (400 GiB SAS ssd, in use)")
         );
     }
 
     #[test]
     fn a_level_that_the_controller_lacks_is_refused() {
         let mirrors_only = Controller { raid_types: vec!["RAID1".to_owned()], ..controller() };
-        assert!(drives(mirrors_only, &[wanted("5", None)]).unwrap_err().contains("[RAID1]"));
+        assert!(
+            drives(mirrors_only, &[wanted("5", None)]).unwrap_err().to_string().contains("[RAID1]")
+        );
     }
 }

@@ -29,7 +29,7 @@ pub fn checked(bytes: Vec<u8>) -> Result<Vec<u8>, UserDataError> {
         return Err(UserDataError::Header);
     }
     if first == "#cloud-config" {
-        yaml::parse_map(&text).map_err(UserDataError::Syntax)?;
+        yaml::parse_map(&text).map_err(|it| UserDataError::Syntax(it.to_string()))?;
     }
     let is_known = ["#cloud-", "#!", "#include", "## template", "#boothook"]
         .iter()

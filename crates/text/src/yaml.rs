@@ -19,12 +19,27 @@ const DEPTH_MAX: usize = 36;
 /// Most open brackets. The parser's time grows with their square.
 const OPEN_BRACKETS_MAX: usize = 1000;
 
+/// A text that is no YAML map, or is too large to parse.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MapError {
+    #[error("it is not a map of keys")]
+    NotAMap,
+    #[error("it has more than {VALUES_MAX} lines and values")]
+    TooManyValues,
+    #[error("line {number} is nested deeper than {OPEN_BRACKETS_MAX} brackets")]
+    TooDeep { number: usize },
+    #[error("{}", without_value(.0))]
+    Syntax(serde_norway::Error),
+    #[error("{reason}")]
+    Limit { document: usize, reason: String },
+}
+
 /// Parses a text for another program, which must be a map or empty.
-pub(crate) fn parse_map(text: &str) -> Result<serde_norway::Value, String> {
-    check_limits(text).map_err(|(_, reason)| reason)?;
-    match serde_norway::from_str(text).map_err(|error| without_value(&error))? {
+pub(crate) fn parse_map(text: &str) -> Result<serde_norway::Value, MapError> {
+    check_limits(text).map_err(|(document, reason)| MapError::Limit { document, reason })?;
+    match serde_norway::from_str(text).map_err(MapError::Syntax)? {
         map @ (serde_norway::Value::Mapping(_) | serde_norway::Value::Null) => Ok(map),
-        _ => Err("it is not a map of keys".to_owned()),
+        _ => Err(MapError::NotAMap),
     }
 }
 
@@ -33,7 +48,7 @@ pub(crate) fn parse_map(text: &str) -> Result<serde_norway::Value, String> {
 /// # Errors
 /// The number of the document, from 1, and the reason.
 pub fn check_limits(text: &str) -> Result<(), (usize, String)> {
-    check_punctuation(text).map_err(|reason| (1, reason))?;
+    check_punctuation(text).map_err(|reason| (1, reason.to_string()))?;
     let spent = Cell::new((0, 0));
     for (document, number) in serde_norway::Deserializer::from_str(text).zip(1..) {
         Measure { spent: &spent, depth: 0 }
@@ -44,18 +59,17 @@ pub fn check_limits(text: &str) -> Result<(), (usize, String)> {
 }
 
 /// The parser keeps every token of a document in memory before it yields the first value.
-fn check_punctuation(text: &str) -> Result<(), String> {
+fn check_punctuation(text: &str) -> Result<(), MapError> {
     let is_item = |pair: &&[u8]| {
         matches!(pair, [b'[' | b'{' | b',' | b'\n' | b'\r', _] | [b'-' | b'?', b' '])
     };
     if text.as_bytes().windows(2).filter(is_item).count() > VALUES_MAX {
-        return Err(format!("it has more than {VALUES_MAX} lines and values"));
+        return Err(MapError::TooManyValues);
     }
     let mut open = 0;
     for (line, number) in text.lines().zip(1_usize..) {
-        open = open_brackets(line, if line.starts_with("---") { 0 } else { open }).ok_or_else(
-            || format!("line {number} is nested deeper than {OPEN_BRACKETS_MAX} brackets"),
-        )?;
+        open = open_brackets(line, if line.starts_with("---") { 0 } else { open })
+            .ok_or_else(|| MapError::TooDeep { number })?;
     }
     Ok(())
 }

@@ -49,7 +49,7 @@ impl Provider {
     /// A message for the user if sign-in is unavailable.
     pub async fn authorize(&self, redirect_uri: &str) -> Result<Authorization, String> {
         let issuer = self.issuer.url();
-        let discovered = self.discovered().await?;
+        let discovered = self.discovered().await.map_err(|it| it.to_string())?;
         let page = discovered.authorization_endpoint.as_ref().and_then(|url| Url::parse(url).ok());
         let mut url = page.ok_or_else(|| format!("{issuer} has no authorization_endpoint"))?;
         let (state, verifier) = (secret(), secret());
@@ -79,7 +79,7 @@ impl Provider {
         redirect_uri: &str,
     ) -> Result<String, String> {
         let issuer = self.issuer.url();
-        let discovered = self.discovered().await?;
+        let discovered = self.discovered().await.map_err(|it| it.to_string())?;
         let url = discovered.token_endpoint.as_ref();
         let url = url.ok_or_else(|| format!("{issuer} has no token_endpoint"))?;
         let mut form = vec![
@@ -90,7 +90,11 @@ impl Provider {
         ];
         // Okta refuses a request that names the client in both the header and the form.
         form.extend(self.credentials.is_none().then_some(("client_id", self.audience.as_str())));
-        let answer: Answer = self.issuer.post(url, &form, self.credentials.as_ref()).await?;
+        let answer: Answer = self
+            .issuer
+            .post(url, &form, self.credentials.as_ref())
+            .await
+            .map_err(|it| it.to_string())?;
         let token = answer.id_token.ok_or_else(|| {
             let error = answer.error.unwrap_or_else(|| "no id_token, and no reason".to_owned());
             let details = answer.error_description.map(|it| format!(": {it}")).unwrap_or_default();

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::{Config, InvalidOidc};
+use crate::token_error::TokenError;
 use crate::{AUDITOR, Identity, Role};
 
 /// The configured claim names, and the role of each group.
@@ -59,10 +60,10 @@ impl Claims {
     }
 
     /// The identity for a token's claims.
-    pub(super) fn identity(&self, claims: &Value) -> Result<Identity, String> {
+    pub(super) fn identity(&self, claims: &Value) -> Result<Identity, TokenError> {
         let name = texts(claims, &self.name);
         let [name] = name.as_slice() else {
-            return Err(format!("the token has no name in `{}`, the name_claim", self.name));
+            return Err(TokenError::NoName { claim: self.name.to_string() });
         };
         let groups = texts(claims, &self.groups);
         // Roles sort from most to least privileged.
@@ -77,10 +78,12 @@ impl Claims {
                 } else {
                     ""
                 };
-                format!(
-                    "`{name}` is in no group that has a role here; `{}` holds {groups:?}{advice}",
-                    self.groups
-                )
+                TokenError::NoRole {
+                    name: name.to_string(),
+                    claim: self.groups.to_string(),
+                    groups: groups.iter().map(|it| (*it).to_owned()).collect(),
+                    advice,
+                }
             })?;
         let is_auditor =
             *role == Role::Reader && self.auditors.iter().any(|it| groups.contains(&it.as_str()));
@@ -90,16 +93,18 @@ impl Claims {
                 [project] => Some(*project),
                 [] if *role == Role::Admin || is_auditor => None,
                 found => {
-                    return Err(format!(
-                        "`{name}` needs one project in `{claim}`, which holds {found:?}"
-                    ));
+                    return Err(TokenError::Projects {
+                        name: name.to_string(),
+                        claim: claim.to_string(),
+                        found: found.iter().map(|it| (*it).to_owned()).collect(),
+                    });
                 }
             },
         };
         // A project limits an auditor as it does an admin: neither can then verify the history.
         Identity::of_provider(*role, name, project)
             .and_then(|it| if is_auditor && project.is_none() { it.into_auditor() } else { Ok(it) })
-            .map_err(|error| format!("in the token, {error}"))
+            .map_err(|error| TokenError::Identity { error })
     }
 }
 
@@ -196,7 +201,7 @@ mod tests {
         let config = Config { groups_claim: "groups".into(), ..config(None, &[("a", "reader")]) };
         let token = json!({ "https://example.org/name": "ann", "_claim_names": { "groups": "s" } });
         let error = Claims::new(&config).unwrap().identity(&token).unwrap_err();
-        assert!(error.contains("too many; assign application roles"), "{error}");
+        assert!(error.to_string().contains("too many; assign application roles"), "{error}");
     }
 
     #[test]

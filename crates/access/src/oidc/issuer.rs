@@ -15,6 +15,17 @@ use super::InvalidOidc;
 /// The timeout of a request to the provider.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
+/// A failed request to the provider.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum IssuerError {
+    #[error("{url} belongs to another issuer, `{issuer}`")]
+    OtherIssuer { url: String, issuer: String },
+    #[error("{url} returned an unexpected response ({status}): {error}")]
+    Response { url: String, status: reqwest::StatusCode, error: serde_json::Error },
+    #[error("{}", with_source(.0))]
+    Request(reqwest::Error),
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct Issuer {
     http: Client,
@@ -77,16 +88,16 @@ impl Issuer {
         &self.url
     }
 
-    pub(super) async fn discover(&self) -> Result<Discovered, String> {
+    pub(super) async fn discover(&self) -> Result<Discovered, IssuerError> {
         let url = format!("{}/.well-known/openid-configuration", self.url.trim_end_matches('/'));
         let discovered: Discovered = read(self.http.get(&url)).await?;
         if discovered.issuer != self.url {
-            return Err(format!("{url} belongs to another issuer, `{}`", discovered.issuer));
+            return Err(IssuerError::OtherIssuer { url, issuer: discovered.issuer });
         }
         Ok(discovered)
     }
 
-    pub(super) async fn keys(&self) -> Result<JwkSet, String> {
+    pub(super) async fn keys(&self) -> Result<JwkSet, IssuerError> {
         let discovered = self.discover().await?;
         read(self.http.get(discovered.jwks_uri)).await
     }
@@ -97,30 +108,30 @@ impl Issuer {
         url: &str,
         form: &[(&str, &str)],
         credentials: Option<&HeaderValue>,
-    ) -> Result<T, String> {
+    ) -> Result<T, IssuerError> {
         let request = self.http.post(url).form(form);
         let request = match credentials {
             Some(credentials) => request.header(AUTHORIZATION, credentials),
             None => request,
         };
-        body(request.send().await.map_err(|error| with_source(&error))?).await
+        body(request.send().await.map_err(IssuerError::Request)?).await
     }
 }
 
-async fn read<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String> {
-    let answer = request
-        .send()
-        .await
-        .and_then(Response::error_for_status)
-        .map_err(|error| with_source(&error))?;
+async fn read<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, IssuerError> {
+    let answer =
+        request.send().await.and_then(Response::error_for_status).map_err(IssuerError::Request)?;
     body(answer).await
 }
 
-async fn body<T: DeserializeOwned>(answer: Response) -> Result<T, String> {
+async fn body<T: DeserializeOwned>(answer: Response) -> Result<T, IssuerError> {
     let (url, status) = (answer.url().clone(), answer.status());
-    let body = answer.bytes().await.map_err(|error| with_source(&error))?;
-    serde_json::from_slice(&body)
-        .map_err(|error| format!("{url} returned an unexpected response ({status}): {error}"))
+    let body = answer.bytes().await.map_err(IssuerError::Request)?;
+    serde_json::from_slice(&body).map_err(|error| IssuerError::Response {
+        url: url.into(),
+        status,
+        error,
+    })
 }
 
 /// Formats an error with its source, which reqwest's `Display` omits.

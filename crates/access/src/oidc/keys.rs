@@ -8,6 +8,7 @@ use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
 use tokio::sync::Mutex;
 
 use super::issuer::Issuer;
+use crate::token_error::TokenError;
 
 /// The minimum interval between fetches, however many tokens name unknown keys.
 const FETCH_INTERVAL: Duration = Duration::from_secs(5);
@@ -57,7 +58,7 @@ impl Keys {
         &self,
         id: Option<&str>,
         algorithm: Algorithm,
-    ) -> Result<DecodingKey, String> {
+    ) -> Result<DecodingKey, TokenError> {
         if let Some(known) = self.known()
             && let Some(key) = fitting(&known.keys, id, algorithm)
         {
@@ -69,15 +70,12 @@ impl Keys {
         }
         self.fetch().await;
         let issuer = self.0.issuer.url();
-        let known = self.known().ok_or_else(|| {
-            format!("{issuer} did not return its signing keys, so the token cannot be verified; see the member's log")
-        })?;
+        let known =
+            self.known().ok_or_else(|| TokenError::NoKeys { issuer: issuer.to_string() })?;
         let key = fitting(&known.keys, id, algorithm);
         key.cloned().ok_or_else(|| match id {
-            Some(id) => {
-                format!("the token is signed with key `{id}`, which {issuer} does not have")
-            }
-            None => format!("the token has no `kid` to select one of {issuer}'s keys"),
+            Some(id) => TokenError::UnknownKey { id: id.to_string(), issuer: issuer.to_string() },
+            None => TokenError::NoKeyId { issuer: issuer.to_string() },
         })
     }
 
@@ -102,7 +100,7 @@ impl Keys {
             }
             Err(reason) => tracing::warn!(
                 issuer,
-                reason,
+                %reason,
                 "cannot fetch the identity provider's keys; keeping the previous ones"
             ),
         }

@@ -22,15 +22,16 @@ use tokio::sync::OnceCell;
 
 pub use self::authorization::Authorization;
 use self::claims::Claims;
-use self::issuer::{Discovered, Issuer};
+use self::issuer::{Discovered, Issuer, IssuerError};
 use self::keys::Keys;
 use crate::Identity;
+use crate::token_error::TokenError;
 
 /// The tolerated clock skew between the provider and this host.
 const LEEWAY_SECONDS: u64 = 30;
 
 /// Asymmetric algorithms only: with a shared secret, any verifier could forge tokens.
-const ALGORITHMS: [Algorithm; 9] = [
+pub(crate) const ALGORITHMS: [Algorithm; 9] = [
     Algorithm::ES256,
     Algorithm::ES384,
     Algorithm::EdDSA,
@@ -133,7 +134,7 @@ impl Provider {
         })
     }
 
-    async fn discovered(&self) -> Result<&Discovered, String> {
+    async fn discovered(&self) -> Result<&Discovered, IssuerError> {
         self.discovered.get_or_try_init(|| self.issuer.discover()).await
     }
 
@@ -146,21 +147,18 @@ impl Provider {
     ///
     /// # Errors
     /// A message for the client if the token is rejected.
-    pub(crate) async fn identity(&self, token: &str) -> Result<Identity, String> {
-        let header = decode_header(token).map_err(|_| {
-            match authorization::unverified_part(token, 0)["alg"].as_str() {
-                Some(name @ ("ES512" | "ES256K" | "Ed448")) => format!(
-                    "the token is signed by {name}, which is not supported; set the provider to \
-                     one of {ALGORITHMS:?}"
-                ),
-                _ => "the token is not a JSON Web Token with a verifiable signature".to_owned(),
-            }
-        })?;
+    pub(crate) async fn identity(&self, token: &str) -> Result<Identity, TokenError> {
+        let header =
+            decode_header(token).map_err(
+                |_| match authorization::unverified_part(token, 0)["alg"].as_str() {
+                    Some(name @ ("ES512" | "ES256K" | "Ed448")) => {
+                        TokenError::Algorithm { name: name.to_string() }
+                    }
+                    _ => TokenError::Malformed,
+                },
+            )?;
         if !ALGORITHMS.contains(&header.alg) {
-            return Err(format!(
-                "the token is signed by {:?}, with a secret instead of the provider's key",
-                header.alg
-            ));
+            return Err(TokenError::SharedSecret { algorithm: header.alg });
         }
         let key = self.keys.find(header.kid.as_deref(), header.alg).await?;
         let mut validation = Validation::new(header.alg);
@@ -173,22 +171,21 @@ impl Provider {
         self.claims.identity(&token.claims)
     }
 
-    fn why(&self, error: &Error) -> String {
+    fn why(&self, error: &Error) -> TokenError {
         match error.kind() {
-            ErrorKind::ExpiredSignature => "the token has expired".to_owned(),
-            ErrorKind::ImmatureSignature => "the token is not valid yet".to_owned(),
-            ErrorKind::InvalidIssuer => format!("the token is not from {}", self.issuer.url()),
+            ErrorKind::ExpiredSignature => TokenError::Expired,
+            ErrorKind::ImmatureSignature => TokenError::NotYetValid,
+            ErrorKind::InvalidIssuer => {
+                TokenError::OtherIssuer { issuer: self.issuer.url().to_string() }
+            }
             ErrorKind::InvalidAudience => {
-                format!(
-                    "the token is for another audience: its `aud` does not contain `{}`",
-                    self.audience
-                )
+                TokenError::OtherAudience { audience: self.audience.to_string() }
             }
-            ErrorKind::InvalidSignature => {
-                "the token's signature was not made with the provider's key".to_owned()
+            ErrorKind::InvalidSignature => TokenError::Signature,
+            ErrorKind::MissingRequiredClaim(claim) => {
+                TokenError::MissingClaim { claim: claim.to_string() }
             }
-            ErrorKind::MissingRequiredClaim(claim) => format!("the token has no `{claim}`"),
-            _ => format!("the token cannot be used: {error}"),
+            _ => TokenError::Other { error: error.clone() },
         }
     }
 }

@@ -82,7 +82,8 @@ impl Raid<'_> {
         wanted: &[WantedVolume],
     ) -> Result<Vec<Option<Volume>>, HardwareError> {
         let (controllers, _) = self.controllers().await?;
-        let plan = raid::plan(&controllers, wanted).map_err(|reason| self.refusal(&reason))?;
+        let plan =
+            raid::plan(&controllers, wanted).map_err(|reason| self.refusal(&reason.to_string()))?;
         Ok(plan.iter().map(|placement| placement.existing.cloned()).collect())
     }
 
@@ -94,7 +95,8 @@ impl Raid<'_> {
     ) -> Result<Vec<Volume>, HardwareError> {
         let (mut controllers, _) = self.controllers().await?;
         controllers.iter_mut().for_each(|it| it.exclude_drives(kept));
-        let plan = raid::plan(&controllers, wanted).map_err(|reason| self.refusal(&reason))?;
+        let plan =
+            raid::plan(&controllers, wanted).map_err(|reason| self.refusal(&reason.to_string()))?;
         Ok(plan.iter().map(|placement| placement.volume(&controllers)).collect())
     }
 
@@ -110,7 +112,9 @@ impl Raid<'_> {
             controller.exclude_drives(kept);
             controller.assume_deletion(keep);
         }
-        raid::plan(&controllers, wanted).map(drop).map_err(|reason| self.refusal(&reason))
+        raid::plan(&controllers, wanted)
+            .map(drop)
+            .map_err(|reason| self.refusal(&reason.to_string()))
     }
 
     pub(super) async fn create(
@@ -122,7 +126,8 @@ impl Raid<'_> {
         self.wait_until_ready(entitled).await?;
         let (mut controllers, collections) = self.controllers().await?;
         controllers.iter_mut().for_each(|it| it.exclude_drives(kept));
-        let mut plan = raid::plan(&controllers, wanted).map_err(|reason| self.refusal(&reason))?;
+        let mut plan =
+            raid::plan(&controllers, wanted).map_err(|reason| self.refusal(&reason.to_string()))?;
         plan.retain(|placement| placement.existing.is_none());
         // A volume without a size takes all that is left on its drives.
         plan.sort_by_key(|it| it.wanted.shares_drives && it.wanted.size_bytes.is_none());

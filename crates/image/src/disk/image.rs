@@ -125,18 +125,20 @@ impl Unpacking {
         read(source, WHAT, offset_bytes, &mut self.stored)?;
         let unpacker = match &mut self.unpacker {
             Some(unpacker) => unpacker,
-            none => none.insert(Unpacker::new(codec).map_err(failed)?),
+            none => none.insert(Unpacker::new(codec).map_err(|it| failed(it.to_string()))?),
         };
         let short = |unpacked_bytes: usize, needed_bytes: usize| match unpacked_bytes {
             enough if enough >= needed_bytes => Ok(()),
             _ => Err(failed(format!("{unpacked_bytes} bytes, expected {needed_bytes}"))),
         };
         if into.len() == block_bytes {
-            let unpacked_bytes = unpacker.unpack(&self.stored, into).map_err(failed)?;
+            let unpacked_bytes =
+                unpacker.unpack(&self.stored, into).map_err(|it| failed(it.to_string()))?;
             return short(unpacked_bytes, block_bytes);
         }
         self.block.resize(block_bytes, 0);
-        let unpacked_bytes = unpacker.unpack(&self.stored, &mut self.block).map_err(failed)?;
+        let unpacked_bytes =
+            unpacker.unpack(&self.stored, &mut self.block).map_err(|it| failed(it.to_string()))?;
         let end = start + into.len();
         short(unpacked_bytes, end)?;
         into.copy_from_slice(&self.block[start..end]);

@@ -1,6 +1,19 @@
 //! Compressed blocks.
 
+use std::io;
+
 use flate2::{Decompress, FlushDecompress, Status};
+
+/// A compressed block that cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UnpackError {
+    #[error(transparent)]
+    Inflate(#[from] flate2::DecompressError),
+    #[error(transparent)]
+    Zstd(#[from] io::Error),
+    #[error("{}", zstd::zstd_safe::get_error_name(*.0))]
+    Frame(zstd::zstd_safe::ErrorCode),
+}
 
 /// How a block is compressed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -34,27 +47,25 @@ pub(super) enum Unpacker {
 }
 
 impl Unpacker {
-    pub(super) fn new(codec: Codec) -> Result<Self, String> {
+    pub(super) fn new(codec: Codec) -> Result<Self, UnpackError> {
         let inflate =
             |has_frame| Self::Inflate { inflate: Box::new(Decompress::new(has_frame)), has_frame };
         match codec {
             Codec::Deflate => Ok(inflate(false)),
             Codec::Zlib => Ok(inflate(true)),
             Codec::Zstd => {
-                zstd::bulk::Decompressor::new().map(Self::Zstd).map_err(|error| error.to_string())
+                zstd::bulk::Decompressor::new().map(Self::Zstd).map_err(UnpackError::Zstd)
             }
         }
     }
 
     /// Unpacks `stored`, which may be longer than the compressed bytes, into `block`. Returns the
     /// decompressed length.
-    pub(super) fn unpack(&mut self, stored: &[u8], block: &mut [u8]) -> Result<usize, String> {
+    pub(super) fn unpack(&mut self, stored: &[u8], block: &mut [u8]) -> Result<usize, UnpackError> {
         match self {
             Self::Inflate { inflate, has_frame } => {
                 inflate.reset(*has_frame);
-                let status = inflate
-                    .decompress(stored, block, FlushDecompress::Finish)
-                    .map_err(|error| error.to_string())?;
+                let status = inflate.decompress(stored, block, FlushDecompress::Finish)?;
                 match status {
                     Status::StreamEnd | Status::BufError | Status::Ok => {
                         // At most the block's length.
@@ -64,9 +75,9 @@ impl Unpacker {
             }
             Self::Zstd(zstd) => {
                 let frame_bytes = zstd::zstd_safe::find_frame_compressed_size(stored)
-                    .map_err(|code| zstd::zstd_safe::get_error_name(code).to_owned())?;
+                    .map_err(UnpackError::Frame)?;
                 let unpacked = zstd.decompress_to_buffer(&stored[..frame_bytes], block);
-                unpacked.map_err(|error| error.to_string())
+                unpacked.map_err(UnpackError::Zstd)
             }
         }
     }

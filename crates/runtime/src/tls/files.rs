@@ -23,6 +23,21 @@ use super::config::InvalidTls;
 /// The minimum interval between reloads, which happen when a connection is made.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A certificate, key or authority that cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum PemError {
+    #[error("{path} holds no private key: {error}")]
+    NoKey { path: PathBuf, error: rustls::pki_types::pem::Error },
+    #[error("{certificate} and {key} cannot be used together: {error}")]
+    Mismatch { certificate: PathBuf, key: PathBuf, error: rustls::Error },
+    #[error("{path} holds no certificate")]
+    NoCertificate { path: PathBuf },
+    #[error("{path} is not PEM: {error}")]
+    NotPem { path: PathBuf, error: rustls::pki_types::pem::Error },
+    #[error("{path} holds no authority that can be used: {error}")]
+    NoAuthority { path: PathBuf, error: String },
+}
+
 /// The SHA-256 of a certificate in DER. Identifies the CA to a machine that has no room for the
 /// certificate itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -193,7 +208,7 @@ impl Paths {
             authorities(path, content).map_err(|problem| problems.push(problem)).ok()
         });
         if !problems.is_empty() {
-            return Err(problems);
+            return Err(problems.iter().map(PemError::to_string).collect());
         }
         let (servers, callers) = trusted.unzip();
         Ok(Credentials { own: own.map(Arc::new), servers, callers, pinned: self.pinned })
@@ -205,30 +220,32 @@ fn certified(
     certificate: &[u8],
     key_file: &Path,
     key: &[u8],
-) -> Result<CertifiedKey, String> {
+) -> Result<CertifiedKey, PemError> {
     let chain = certificates(certificate_file, certificate)?;
     let key = PrivateKeyDer::from_pem_slice(key)
-        .map_err(|error| format!("{} holds no private key: {error}", key_file.display()))?;
-    CertifiedKey::from_der(chain, key, &default_provider()).map_err(|error| {
-        let (certificate, key) = (certificate_file.display(), key_file.display());
-        format!("{certificate} and {key} cannot be used together: {error}")
+        .map_err(|error| PemError::NoKey { path: key_file.to_path_buf(), error })?;
+    CertifiedKey::from_der(chain, key, &default_provider()).map_err(|error| PemError::Mismatch {
+        certificate: certificate_file.into(),
+        key: key_file.into(),
+        error,
     })
 }
 
-fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match read {
-        Ok(chain) if chain.is_empty() => Err(format!("{} holds no certificate", path.display())),
+        Ok(chain) if chain.is_empty() => Err(PemError::NoCertificate { path: path.to_path_buf() }),
         Ok(chain) => Ok(chain),
-        Err(error) => Err(format!("{} is not PEM: {error}", path.display())),
+        Err(error) => Err(PemError::NotPem { path: path.to_path_buf(), error }),
     }
 }
 
 type Verifiers = (Arc<dyn ServerCertVerifier>, Arc<dyn ClientCertVerifier>);
 
-fn authorities(path: &Path, pem: &[u8]) -> Result<Verifiers, String> {
-    let wrong = |error: &dyn fmt::Display| {
-        format!("{} holds no authority that can be used: {error}", path.display())
+fn authorities(path: &Path, pem: &[u8]) -> Result<Verifiers, PemError> {
+    let wrong = |error: &dyn fmt::Display| PemError::NoAuthority {
+        path: path.to_path_buf(),
+        error: error.to_string(),
     };
     let mut roots = RootCertStore::empty();
     for certificate in certificates(path, pem)? {

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::path::{filled, text};
 use super::{OBJECTS, TEXTS};
 use crate::model::Invalid;
+use crate::model::inspection::error::RuleError;
 use crate::model::node::{FieldChange, Trait};
 
 /// An action of an inspection rule.
@@ -97,12 +98,12 @@ impl Action {
     ///
     /// # Errors
     /// A user-facing message: why the machine is rejected, or why the action failed.
-    pub(super) fn perform(&self, document: &Value) -> Result<FieldChange, String> {
+    pub(super) fn perform(&self, document: &Value) -> Result<FieldChange, RuleError> {
         let value = filled(document, &self.value)?;
         if self.op == ActionOperation::Fail {
-            return Err(text(&value));
+            return Err(RuleError::Rejected(text(&value)));
         }
-        self.change(value).map_err(|invalid| invalid.to_string())
+        Ok(self.change(value)?)
     }
 
     fn change(&self, value: Value) -> Result<FieldChange, Invalid> {

@@ -14,6 +14,15 @@ use crate::model::Invalid;
 /// The maximum size of a compiled pattern, in bytes.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
+/// A regular expression that cannot be used. The text follows its value.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PatternError {
+    #[error("is not a string")]
+    NotText,
+    #[error("is not a valid regular expression: {error}")]
+    Syntax { error: regex::Error },
+}
+
 /// A condition of an inspection rule.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -142,7 +151,7 @@ impl Condition {
             (Operator::OneOf, value) if !value.is_array() => refuse("is not a list".to_owned()),
             (Operator::Contains | Operator::Matches, value) => match pattern(self.op, value) {
                 Ok(_) => Ok(()),
-                Err(reason) => refuse(reason),
+                Err(reason) => refuse(reason.to_string()),
             },
             (Operator::InNet, value) if network(value).is_none() => {
                 refuse("is not a network such as 10.0.7.0/24".to_owned())
@@ -212,11 +221,11 @@ fn order(one: &Value, other: &Value) -> Option<Ordering> {
     }
 }
 
-pub(super) fn pattern(op: Operator, value: &Value) -> Result<Regex, String> {
-    let given = value.as_str().ok_or("is not a string")?;
+pub(super) fn pattern(op: Operator, value: &Value) -> Result<Regex, PatternError> {
+    let given = value.as_str().ok_or(PatternError::NotText)?;
     let whole = if op == Operator::Matches { format!("^(?:{given})$") } else { given.to_owned() };
     let pattern = RegexBuilder::new(&whole).size_limit(PATTERN_BYTES_MAX).build();
-    pattern.map_err(|error| format!("is not a valid regular expression: {error}"))
+    pattern.map_err(|error| PatternError::Syntax { error })
 }
 
 /// Parses CIDR notation into an address and a prefix length.

@@ -5,6 +5,7 @@
 
 mod action;
 mod condition;
+mod error;
 mod hook;
 mod ironic;
 mod path;

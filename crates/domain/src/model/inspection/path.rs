@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use crate::model::inspection::error::RuleError;
+
 /// All values at the path. In a list, a numeric key selects one item, and any other key is applied
 /// to every item.
 pub(super) fn lookup<'a>(document: &'a Value, path: &str) -> Vec<&'a Value> {
@@ -37,7 +39,7 @@ pub(super) fn is_path(path: &str) -> bool {
 ///
 /// # Errors
 /// A message naming a path that selects no value.
-pub(super) fn filled(document: &Value, value: &Value) -> Result<Value, String> {
+pub(super) fn filled(document: &Value, value: &Value) -> Result<Value, RuleError> {
     let Value::String(template) = value else { return Ok(value.clone()) };
     let alone = template.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
     if let Some(path) = alone.filter(|path| is_path(path)) {
@@ -60,9 +62,9 @@ pub(super) fn filled(document: &Value, value: &Value) -> Result<Value, String> {
     Ok(Value::String(whole))
 }
 
-fn found(document: &Value, path: &str) -> Result<Value, String> {
+fn found(document: &Value, path: &str) -> Result<Value, RuleError> {
     match lookup(document, path).as_slice() {
-        [] => Err(format!("there is no {path}")),
+        [] => Err(RuleError::NoValue { path: path.to_string() }),
         [one] => Ok((*one).clone()),
         several => Ok(several.iter().copied().cloned().collect()),
     }
@@ -89,9 +91,9 @@ mod tests {
             (json!("{a} {"), json!("{a} {")),
             (json!(["{inventory.cpu_count}"]), json!(["{inventory.cpu_count}"])),
         ] {
-            assert_eq!(filled(&document, &value), Ok(expected));
+            assert_eq!(filled(&document, &value).unwrap(), expected);
         }
         let missing = filled(&document, &json!("{inventory.rack}"));
-        assert_eq!(missing, Err("there is no inventory.rack".to_owned()));
+        assert_eq!(missing.unwrap_err().to_string(), "there is no inventory.rack");
     }
 }

@@ -20,6 +20,25 @@ const VLANS: RangeInclusive<u16> = 1..=4094;
 /// Ironic's limit.
 const ALLOWED_VLANS_MAX: usize = 100;
 
+/// An invalid setting of a switch port. The text follows its value.
+#[derive(Debug, thiserror::Error)]
+enum SwitchportError {
+    #[error("must be an object with mode and native_vlan")]
+    NotAnObject,
+    #[error("has `{key}`, which is not applied to the switch; give only {known}")]
+    UnknownKey { key: String, known: String },
+    #[error("needs the mode access, trunk or hybrid")]
+    Mode,
+    #[error("needs a native_vlan from 1 to 4094")]
+    NativeVlan,
+    #[error("needs allowed_vlans as a list of at most 100 VLANs from 1 to 4094")]
+    AllowedVlans,
+    #[error("has allowed_vlans, which need the mode trunk")]
+    AccessWithVlans,
+    #[error("needs allowed_vlans, or the mode access")]
+    TrunkWithoutVlans,
+}
+
 /// The mode of a switch port. The names are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -76,11 +95,11 @@ impl Switchport {
         let parsed = match given.as_object() {
             Some(fields) if fields.is_empty() => return Ok(None),
             Some(fields) => Self::from_fields(fields),
-            None => Err("must be an object with mode and native_vlan".to_owned()),
+            None => Err(SwitchportError::NotAnObject),
         };
-        parsed
-            .map(Some)
-            .map_err(|reason| Invalid::new("extra.switchport", &given.to_string(), reason))
+        parsed.map(Some).map_err(|reason| {
+            Invalid::new("extra.switchport", &given.to_string(), reason.to_string())
+        })
     }
 
     /// All VLANs that the port carries.
@@ -88,29 +107,29 @@ impl Switchport {
         std::iter::once(self.native_vlan).chain(self.allowed_vlans.iter().copied())
     }
 
-    fn from_fields(fields: &JsonMap) -> Result<Self, String> {
+    fn from_fields(fields: &JsonMap) -> Result<Self, SwitchportError> {
         let known = ["mode", "native_vlan", "allowed_vlans"];
         if let Some(key) = fields.keys().find(|key| !known.contains(&key.as_str())) {
-            return Err(format!(
-                "has `{key}`, which is not applied to the switch; give only {}",
-                known.join(", ")
-            ));
+            return Err(SwitchportError::UnknownKey {
+                key: key.to_string(),
+                known: known.join(", "),
+            });
         }
         let mode = fields.get("mode").and_then(|it| Mode::deserialize(it).ok());
-        let mode = mode.ok_or("needs the mode access, trunk or hybrid")?;
+        let mode = mode.ok_or(SwitchportError::Mode)?;
         let vlan = |value: &Value| u16::deserialize(value).ok().filter(|it| VLANS.contains(it));
         let native_vlan = fields.get("native_vlan").and_then(vlan);
-        let native_vlan = native_vlan.ok_or("needs a native_vlan from 1 to 4094")?;
+        let native_vlan = native_vlan.ok_or(SwitchportError::NativeVlan)?;
         let allowed_vlans = match fields.get("allowed_vlans") {
             None | Some(Value::Null) => Some(BTreeSet::new()),
             Some(list) => list.as_array().and_then(|list| list.iter().map(vlan).collect()),
         };
         let allowed_vlans = allowed_vlans
             .filter(|it| it.len() <= ALLOWED_VLANS_MAX)
-            .ok_or("needs allowed_vlans as a list of at most 100 VLANs from 1 to 4094")?;
+            .ok_or(SwitchportError::AllowedVlans)?;
         match (mode == Mode::Access, allowed_vlans.is_empty()) {
-            (true, false) => Err("has allowed_vlans, which need the mode trunk".to_owned()),
-            (false, true) => Err("needs allowed_vlans, or the mode access".to_owned()),
+            (true, false) => Err(SwitchportError::AccessWithVlans),
+            (false, true) => Err(SwitchportError::TrunkWithoutVlans),
             _ => Ok(Self { mode, native_vlan, allowed_vlans }),
         }
     }
@@ -153,7 +172,7 @@ impl FromStr for Switchport {
                 return Err(invalid("has a key twice"));
             }
         }
-        Self::from_fields(&fields).map_err(|reason| invalid(&reason))
+        Self::from_fields(&fields).map_err(|reason| invalid(&reason.to_string()))
     }
 }
 

@@ -13,6 +13,21 @@ const VOLUMES_MAX: usize = 64;
 /// The `controller` that stands for any hardware controller.
 const ANY_CONTROLLER: &str = "hardware";
 
+/// An invalid entry of `logical_disks`.
+#[derive(Debug, thiserror::Error)]
+enum VolumeError {
+    #[error("software RAID cannot be combined with controller RAID")]
+    Software,
+    #[error("raid_level `{level}` is not one of {}", LEVELS.join(", "))]
+    Level { level: String },
+    #[error("disk_type is neither hdd nor ssd")]
+    DiskType,
+    #[error("size_gb is 0; give a size or MAX")]
+    Empty,
+    #[error(transparent)]
+    Shape(#[from] serde_json::Error),
+}
+
 /// An entry of `logical_disks`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -124,24 +139,20 @@ impl VolumeRequest {
         Ok(volumes)
     }
 
-    fn read(entry: &Value) -> Result<Self, String> {
+    fn read(entry: &Value) -> Result<Self, VolumeError> {
         if entry["controller"] == "software" {
-            return Err("software RAID cannot be combined with controller RAID".to_owned());
+            return Err(VolumeError::Software);
         }
-        let mut volume = Self::deserialize(entry).map_err(|error| error.to_string())?;
+        let mut volume = Self::deserialize(entry)?;
         volume.controller.take_if(|controller| controller == ANY_CONTROLLER);
         if !LEVELS.contains(&volume.raid_level.as_str()) {
-            return Err(format!(
-                "raid_level `{}` is not one of {}",
-                volume.raid_level,
-                LEVELS.join(", ")
-            ));
+            return Err(VolumeError::Level { level: volume.raid_level });
         }
         if volume.disk_type.as_deref().is_some_and(|kind| !["hdd", "ssd"].contains(&kind)) {
-            return Err("disk_type is neither hdd nor ssd".to_owned());
+            return Err(VolumeError::DiskType);
         }
         if volume.size_gb == RaidSize::Gib(0) {
-            return Err("size_gb is 0; give a size or MAX".to_owned());
+            return Err(VolumeError::Empty);
         }
         Ok(volume)
     }

@@ -10,6 +10,19 @@ const GIB: u64 = 1 << 30;
 /// Length of `0x` plus the 16 digits of a World Wide Name without its vendor extension.
 const SHORT_WWN_CHARACTERS: usize = 18;
 
+/// An invalid hint. The text follows its value.
+#[derive(Debug, thiserror::Error)]
+enum HintError {
+    #[error("is not a whole number of GiB, with or without operator")]
+    Size,
+    #[error("is neither true nor false")]
+    Flag,
+    #[error("is not one of the hints {NAMES}")]
+    Unknown,
+    #[error("has no value")]
+    Empty,
+}
+
 /// A set of hints. A disk matches the set if it matches every hint.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DiskHints(Vec<Hint>);
@@ -24,8 +37,9 @@ impl DiskHints {
         hints: impl IntoIterator<Item = (&'a String, &'a String)>,
     ) -> Result<Self, Invalid> {
         let parse = |(name, value): (&String, &String)| {
-            Hint::parse(name, value)
-                .map_err(|reason| Invalid::new(field, &format!("{name}: {value}"), reason))
+            Hint::parse(name, value).map_err(|reason| {
+                Invalid::new(field, &format!("{name}: {value}"), reason.to_string())
+            })
         };
         hints.into_iter().map(parse).collect::<Result<_, _>>().map(Self)
     }
@@ -152,8 +166,7 @@ const NAMES: &str = "model, vendor, serial, wwn, wwn_with_extension, wwn_vendor_
 
 impl Hint {
     /// Parses the hint `name` with `value`.
-    fn parse(name: &str, value: &str) -> Result<Self, String> {
-        let invalid = str::to_owned;
+    fn parse(name: &str, value: &str) -> Result<Self, HintError> {
         let property = match name {
             "model" => TextProperty::Model,
             "vendor" => TextProperty::Vendor,
@@ -165,18 +178,14 @@ impl Hint {
             "by_path" => TextProperty::ByPath,
             "hctl" => TextProperty::Hctl,
             "size" => {
-                return parse_size(value).map(Self::Size).ok_or_else(|| {
-                    invalid("is not a whole number of GiB, with or without operator")
-                });
+                return parse_size(value).map(Self::Size).ok_or_else(|| HintError::Size);
             }
             "rotational" => {
-                return parse_bool(value)
-                    .map(Self::Rotational)
-                    .ok_or_else(|| invalid("is neither true nor false"));
+                return parse_bool(value).map(Self::Rotational).ok_or_else(|| HintError::Flag);
             }
-            _ => return Err(invalid(&format!("is not one of the hints {NAMES}"))),
+            _ => return Err(HintError::Unknown),
         };
-        let condition = parse_text(value).ok_or_else(|| invalid("has no value"))?;
+        let condition = parse_text(value).ok_or_else(|| HintError::Empty)?;
         Ok(Self::Text { property, condition })
     }
 

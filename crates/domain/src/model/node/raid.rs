@@ -13,6 +13,38 @@ use crate::model::json::JsonMap;
 /// Maximum number of arrays on one machine.
 const ARRAYS_MAX: usize = 16;
 
+/// A software RAID configuration that cannot be built. The text follows its field.
+#[derive(Debug, thiserror::Error)]
+enum RaidError {
+    #[error("has is_root_volume in logical_disks[{place}]; the root device must come first")]
+    RootNotFirst { place: usize },
+    #[error("is not a valid software RAID configuration: {error}")]
+    Shape { error: serde_json::Error },
+    #[error("needs 1 to {ARRAYS_MAX} logical_disks")]
+    Count,
+    #[error(
+        "has {given} physical_disks in logical_disks[{place}]; raid_level {level} needs {least}"
+    )]
+    TooFewDisks { given: usize, place: usize, level: &'static str, least: usize },
+    #[error("has a size_gb of 0 in logical_disks[{place}]")]
+    Empty { place: usize },
+    #[error(
+        "has several logical_disks of size_gb MAX on the same disks; give sizes, or \
+         physical_disks"
+    )]
+    SeveralMax,
+    #[error(
+        "has a size_gb in logical_disks[{place}]; raid_level 0 uses its disks entirely, so set \
+         it to MAX"
+    )]
+    SizedStripes { place: usize },
+    #[error(
+        "names a physical disk of logical_disks[{place}] twice; arrays may share disks only if \
+         they share all of them"
+    )]
+    Overlap { place: usize },
+}
+
 /// The requested arrays. The first is the root device of deployments that name none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -175,7 +207,7 @@ impl RaidConfig {
         let wrong = |reason: String| Invalid::new("target_raid_config", &text, reason);
         let config: Self = serde_json::from_value(given)
             .map_err(|error| wrong(format!("is not a valid RAID configuration: {error}")))?;
-        config.check().map_err(wrong)?;
+        config.check().map_err(|it| wrong(it.to_string()))?;
         Ok(Some(config))
     }
 
@@ -192,7 +224,7 @@ impl RaidConfig {
     }
 
     /// Parses and validates a document as a software RAID configuration.
-    fn supported(requested: &JsonMap) -> Result<Self, String> {
+    fn supported(requested: &JsonMap) -> Result<Self, RaidError> {
         let mut document = requested.clone();
         let disks = document.get_mut("logical_disks").and_then(serde_json::Value::as_array_mut);
         for (place, disk) in
@@ -200,13 +232,11 @@ impl RaidConfig {
         {
             disk.retain(|_, value| !value.is_null());
             if disk.remove("is_root_volume").is_some_and(|is_root| place > 0 && is_root == true) {
-                return Err(format!(
-                    "has is_root_volume in logical_disks[{place}]; the root device must come first"
-                ));
+                return Err(RaidError::RootNotFirst { place });
             }
         }
-        let config: Self = serde_json::from_value(document.into())
-            .map_err(|error| format!("is not a valid software RAID configuration: {error}"))?;
+        let config: Self =
+            serde_json::from_value(document.into()).map_err(|error| RaidError::Shape { error })?;
         config.check().map(|()| config)
     }
 
@@ -215,25 +245,24 @@ impl RaidConfig {
     /// # Errors
     /// The reason, worded to follow the field's name in a message.
     pub fn check_software(&self) -> Result<(), String> {
-        self.requested.as_ref().map_or(Ok(()), |requested| Self::supported(requested).map(drop))
+        self.requested.as_ref().map_or(Ok(()), |requested| {
+            Self::supported(requested).map(drop).map_err(|it| it.to_string())
+        })
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), RaidError> {
         if !(1..=ARRAYS_MAX).contains(&self.logical_disks.len()) {
-            return Err(format!("needs 1 to {ARRAYS_MAX} logical_disks"));
+            return Err(RaidError::Count);
         }
         let mut named = BTreeMap::new();
         for (place, disk) in self.logical_disks.iter().enumerate() {
             let (level, least) = (disk.raid_level.as_str(), disk.raid_level.disks_min());
             let given = disk.physical_disks.len();
             if (1..least).contains(&given) {
-                return Err(format!(
-                    "has {given} physical_disks in logical_disks[{place}]; raid_level {level} \
-                     needs {least}"
-                ));
+                return Err(RaidError::TooFewDisks { given, place, level, least });
             }
             if disk.size_gb == RaidSize::Gib(0) {
-                return Err(format!("has a size_gb of 0 in logical_disks[{place}]"));
+                return Err(RaidError::Empty { place });
             }
             let own: BTreeSet<_> = disk.physical_disks.iter().collect();
             let sharing = || {
@@ -242,22 +271,18 @@ impl RaidConfig {
                     .filter(|other| other.physical_disks.iter().collect::<BTreeSet<_>>() == own)
             };
             if sharing().filter(|other| other.size_gb == RaidSize::Max(Max::Max)).count() > 1 {
-                return Err("has several logical_disks of size_gb MAX on the same disks; give sizes, or physical_disks".to_owned());
+                return Err(RaidError::SeveralMax);
             }
             if disk.raid_level == RaidLevel::Stripes
                 && disk.size_gb != RaidSize::Max(Max::Max)
                 && sharing().count() == 1
             {
-                return Err(format!(
-                    "has a size_gb in logical_disks[{place}]; raid_level 0 uses its disks entirely, so set it to MAX"
-                ));
+                return Err(RaidError::SizedStripes { place });
             }
             let overlaps =
                 own.iter().any(|hints| *named.entry(*hints).or_insert_with(|| own.clone()) != own);
             if overlaps || own.len() < given {
-                return Err(format!(
-                    "names a physical disk of logical_disks[{place}] twice; arrays may share disks only if they share all of them"
-                ));
+                return Err(RaidError::Overlap { place });
             }
         }
         Ok(())

@@ -2,6 +2,7 @@
 //! the format of OpenStack's `network_data.json`.
 
 mod document;
+mod error;
 mod links;
 
 use std::fmt;
@@ -14,6 +15,7 @@ pub use self::document::drive_network_problem;
 use self::links::{GivenLink, Links};
 use crate::model::Invalid;
 use crate::model::json::JsonMap;
+use crate::model::node::static_network::error::NetworkDataError;
 
 /// Links, addresses, routes and name servers, in the ramdisk's format.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -102,10 +104,10 @@ impl StaticNetwork {
         {
             return Ok(None);
         }
-        Self::of(&given).map(Some).map_err(wrong)
+        Self::of(&given).map(Some).map_err(|it| wrong(it.to_string()))
     }
 
-    fn of(given: &Given) -> Result<Self, String> {
+    fn of(given: &Given) -> Result<Self, NetworkDataError> {
         let (mut links, mut addresses, mut routes) =
             (Links::new(&given.links), Vec::new(), Vec::new());
         for network in &given.networks {
@@ -117,9 +119,7 @@ impl StaticNetwork {
                 let (address, prefix) = subnet(ip_address, netmask.as_deref())?;
                 addresses.push(format!("address {link} {address}/{prefix}"));
             } else {
-                return Err(format!(
-                    "has a network of type `{kind}`; available: ipv4, ipv6, ipv4_dhcp, ipv6_dhcp and ipv6_slaac"
-                ));
+                return Err(NetworkDataError::Kind { kind: kind.to_string() });
             }
             if let Some(gateway) = network.gateway {
                 routes.push(format!(
@@ -133,7 +133,7 @@ impl StaticNetwork {
             }
         }
         if addresses.is_empty() {
-            return Err("gives no address to any link".to_owned());
+            return Err(NetworkDataError::NoAddress);
         }
         let services =
             given.networks.iter().flat_map(|network| &network.services).chain(&given.services);
@@ -152,18 +152,18 @@ impl StaticNetwork {
         let bytes = all.to_string().len();
         if bytes > Self::BYTES_MAX {
             let most = Self::BYTES_MAX;
-            return Err(format!(
-                "needs {bytes} bytes in the deploy ISO, which has room for {most}; leave routes out"
-            ));
+            return Err(NetworkDataError::TooLarge { bytes, most });
         }
         Ok(all)
     }
 }
 
 /// Parses `192.0.2.5/24`, or an address with a separate netmask or prefix length.
-fn subnet(address: &str, netmask: Option<&str>) -> Result<(IpAddr, u8), String> {
-    let wrong =
-        || format!("has address `{address}` with netmask {netmask:?}, which is not a valid subnet");
+fn subnet(address: &str, netmask: Option<&str>) -> Result<(IpAddr, u8), NetworkDataError> {
+    let wrong = || NetworkDataError::Subnet {
+        address: address.to_string(),
+        netmask: netmask.map(str::to_owned),
+    };
     let (address, prefix) = match address.split_once('/') {
         Some((address, prefix)) => (address, Some(prefix)),
         None => (address, netmask),

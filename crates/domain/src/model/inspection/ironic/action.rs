@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::format::text;
 use super::operation::Signatures;
-use crate::model::Invalid;
+use crate::model::inspection::error::RuleError;
 use crate::model::inspection::{KeyChange, OBJECTS, TEXTS, TextChange};
 use crate::model::node::FieldChange;
 use crate::model::secret::is_secret_key;
@@ -26,7 +26,7 @@ pub(super) enum Effect {
 }
 
 /// Refuses a secret, which would stay in the event history in clear text.
-pub(super) fn check(args: &Value) -> Result<(), String> {
+pub(super) fn check(args: &Value) -> Result<(), RuleError> {
     let path = args["path"].as_str().unwrap_or_default();
     let holds_secrets = ["driver_info", "instance_info"]
         .iter()
@@ -36,7 +36,7 @@ pub(super) fn check(args: &Value) -> Result<(), String> {
             .get("value")
             .is_some_and(|value| is_secret_key(path) || without_secrets(value) != *value)
     {
-        return Err("sets a secret, and rules are stored unsealed; set it on the node".to_owned());
+        return Err(RuleError::SetsSecret);
     }
     Ok(())
 }
@@ -54,14 +54,13 @@ pub(super) fn without_secrets(value: &Value) -> Value {
     }
 }
 
-pub(super) fn perform(name: &str, args: &Value, scope: &Value) -> Result<Effect, String> {
+pub(super) fn perform(name: &str, args: &Value, scope: &Value) -> Result<Effect, RuleError> {
     check(args)?;
     match name {
-        "fail" => Err(text(&args["msg"])),
+        "fail" => Err(RuleError::Rejected(text(&args["msg"]))),
         "log" => Ok(Effect::Log(text(&args["msg"]))),
         "add-trait" | "remove-trait" => {
-            let one =
-                text(&args["name"]).parse().map_err(|invalid: Invalid| invalid.to_string())?;
+            let one = text(&args["name"]).parse()?;
             Ok(Effect::Change(FieldChange::Trait(one, name == "add-trait")))
         }
         "set-capability" | "unset-capability" => {
@@ -80,7 +79,11 @@ pub(super) fn perform(name: &str, args: &Value, scope: &Value) -> Result<Effect,
                     change(&document, &keys).map(Effect::Change)
                 }
             });
-            changed.map_err(|reason| format!("{name} of `{path}`: {reason}"))
+            changed.map_err(|reason| RuleError::Action {
+                name: name.to_string(),
+                path: path.to_string(),
+                reason: Box::new(reason),
+            })
         }
     }
 }
@@ -96,9 +99,8 @@ fn capabilities(node: &Value, args: &Value) -> FieldChange {
     FieldChange::PropertiesKey("capabilities".to_owned(), Some(all.join(",").into()))
 }
 
-fn edit(document: &mut Value, keys: &[&str], name: &str, args: &Value) -> Result<(), String> {
-    let object =
-        document.as_object_mut().ok_or("it leads through a value that is not an object")?;
+fn edit(document: &mut Value, keys: &[&str], name: &str, args: &Value) -> Result<(), RuleError> {
+    let object = document.as_object_mut().ok_or(RuleError::NotAnObject)?;
     let Some((key, rest)) = keys.split_first() else { return Ok(()) };
     if !rest.is_empty() {
         return edit(object.entry(*key).or_insert_with(|| json!({})), rest, name, args);
@@ -110,7 +112,7 @@ fn edit(document: &mut Value, keys: &[&str], name: &str, args: &Value) -> Result
                 .entry(*key)
                 .or_insert_with(|| json!([]))
                 .as_array_mut()
-                .ok_or("it is not a list")?;
+                .ok_or(RuleError::NotAList)?;
             if args["unique"] != true || !list.contains(value) {
                 list.push(value.clone());
             }
@@ -121,7 +123,7 @@ fn edit(document: &mut Value, keys: &[&str], name: &str, args: &Value) -> Result
 }
 
 /// The change that copies the field at `keys` from the JSON document `node` to the node.
-fn change(node: &Value, keys: &[&str]) -> Result<FieldChange, String> {
+fn change(node: &Value, keys: &[&str]) -> Result<FieldChange, RuleError> {
     let objects = [
         ("driver_info", FieldChange::DriverInfoKey as KeyChange),
         ("instance_info", FieldChange::InstanceInfoKey),
@@ -140,5 +142,5 @@ fn change(node: &Value, keys: &[&str]) -> Result<FieldChange, String> {
             .map(|(_, change)| change((*key).to_owned(), node[field].get(key).cloned())),
         [] => None,
     };
-    change.ok_or_else(|| "rules can set resource_class, description, shard, owner, lessee, and keys of properties, extra, driver_info and instance_info".to_owned())
+    change.ok_or_else(|| RuleError::ReadOnly)
 }

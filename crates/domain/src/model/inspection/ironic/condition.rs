@@ -9,6 +9,7 @@ use super::operation::{Operation, Signatures};
 use super::pattern;
 use crate::model::inspection::Operator;
 use crate::model::inspection::condition::is_in;
+use crate::model::inspection::error::RuleError;
 
 pub(super) const SIGNATURES: Signatures = &[
     (&["eq", "ne", "lt", "le", "gt", "ge"], &["values", "force_strings"], 1),
@@ -18,11 +19,11 @@ pub(super) const SIGNATURES: Signatures = &[
     (&["one-of"], &["value", "values"], 1),
 ];
 
-pub(super) fn holds(condition: &Operation<'_>, scope: &Value) -> Result<bool, String> {
+pub(super) fn holds(condition: &Operation<'_>, scope: &Value) -> Result<bool, RuleError> {
     let run = |item| {
         Ok(evaluate(condition.name, &condition.arguments(scope, item))? != condition.is_negated)
     };
-    let results = condition.runs().into_iter().map(run).collect::<Result<Vec<_>, String>>()?;
+    let results = condition.runs().into_iter().map(run).collect::<Result<Vec<_>, RuleError>>()?;
     Ok(match condition.multiple {
         "all" => !results.contains(&false),
         "last" => results.last() == Some(&true),
@@ -39,16 +40,16 @@ fn order(one: &Value, other: &Value, force_strings: bool) -> Ordering {
     numbers.map_or_else(|| text(one).cmp(&text(other)), |(one, other)| one.total_cmp(&other))
 }
 
-fn evaluate(name: &str, args: &Value) -> Result<bool, String> {
+fn evaluate(name: &str, args: &Value) -> Result<bool, RuleError> {
     let value = &args["value"];
     let word = text(value).to_lowercase();
     let compare = |test: fn(Ordering) -> bool| {
-        let values = args["values"].as_array().ok_or("`values` is not a list")?;
+        let values = args["values"].as_array().ok_or(RuleError::ValuesNotAList)?;
         Ok(values
             .windows(2)
             .all(|pair| test(order(&pair[0], &pair[1], args["force_strings"] == true))))
     };
-    match name.parse::<Operator>().map_err(|invalid| invalid.to_string())? {
+    match name.parse::<Operator>()? {
         Operator::Eq => compare(Ordering::is_eq),
         Operator::Ne => compare(Ordering::is_ne),
         Operator::Lt => compare(Ordering::is_lt),
@@ -61,7 +62,7 @@ fn evaluate(name: &str, args: &Value) -> Result<bool, String> {
             .flatten()
             .any(|one| order(value, one, false).is_eq())),
         op @ (Operator::Contains | Operator::Matches) => Ok(pattern::compile(op, &args["regex"])
-            .map_err(|reason| format!("`regex` {reason}"))?
+            .map_err(|reason| RuleError::Pattern { reason })?
             .is_match(&text(value))),
         Operator::InNet => Ok(is_in(&args["address"], &args["subnet"])),
         Operator::IsNone => Ok(value.is_null()),

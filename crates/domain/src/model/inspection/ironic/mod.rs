@@ -16,6 +16,7 @@ use self::action::Effect;
 use self::operation::{Operation, Signatures};
 use super::{Findings, Operator, PARTS_MAX};
 use crate::model::Invalid;
+use crate::model::inspection::error::RuleError;
 use crate::model::json::JsonMap;
 use crate::model::json_limits::check_change;
 use crate::model::node::{Inventory, Node};
@@ -49,7 +50,11 @@ fn parse<'a>(
     }
     let parse = |(place, given): (usize, &'a Value)| {
         Operation::parse(given, signatures).map_err(|reason| {
-            Invalid::new(&format!("spec.{field}[{place}]"), &format::text(&given["op"]), reason)
+            Invalid::new(
+                &format!("spec.{field}[{place}]"),
+                &format::text(&given["op"]),
+                reason.to_string(),
+            )
         })
     };
     list.iter().enumerate().map(parse).collect()
@@ -74,7 +79,7 @@ impl IronicRule {
                 .runs()
                 .into_iter()
                 .try_for_each(|item| action::check(&action.arguments(&json!({}), item)))
-                .map_err(refuse)?;
+                .map_err(|it| refuse(it.to_string()))?;
         }
         Ok(())
     }
@@ -93,8 +98,9 @@ impl IronicRule {
                     continue;
                 };
                 let field = format!("spec.conditions[{place}].regex");
-                pattern::compile(Operator::Contains, &regex)
-                    .map_err(|reason| Invalid::new(&field, &format::text(&regex), reason))?;
+                pattern::compile(Operator::Contains, &regex).map_err(|reason| {
+                    Invalid::new(&field, &format::text(&regex), reason.to_string())
+                })?;
             }
         }
         Ok(())
@@ -107,19 +113,15 @@ impl IronicRule {
         inventory: &Inventory,
         plugin_data: &mut JsonMap,
         findings: &mut Findings,
-    ) -> Result<(), String> {
+    ) -> Result<(), RuleError> {
         let inventory = inventory_json(inventory);
         let scope = |node: &Node, plugin_data: &JsonMap| json!({ "node": node_json(node), "inventory": inventory, "plugin_data": plugin_data });
-        for condition in parse("conditions", &self.conditions, condition::SIGNATURES)
-            .map_err(|it| it.to_string())?
-        {
+        for condition in parse("conditions", &self.conditions, condition::SIGNATURES)? {
             if !condition::holds(&condition, &scope(node, plugin_data))? {
                 return Ok(());
             }
         }
-        for action in
-            parse("actions", &self.actions, action::SIGNATURES).map_err(|it| it.to_string())?
-        {
+        for action in parse("actions", &self.actions, action::SIGNATURES)? {
             for item in action.runs() {
                 let (scope, before) = (scope(node, plugin_data), Arc::clone(&node.spec));
                 // Limits are checked after each run, which can double a value.
@@ -142,7 +144,7 @@ impl IronicRule {
                             Ok(())
                         }
                     };
-                checked.map_err(|invalid| invalid.to_string())?;
+                checked?;
             }
         }
         Ok(())

@@ -8,6 +8,25 @@ use crate::model::json::JsonMap;
 /// Names with their arguments in positional order, and the number of required ones.
 pub(super) type Signatures = &'static [(&'static [&'static str], &'static [&'static str], usize)];
 
+/// A malformed condition or action. The text follows its position.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SyntaxError {
+    #[error("needs `op`")]
+    NoOperator,
+    #[error("has an `op` that is not one of: {known}")]
+    UnknownOperator { known: String },
+    #[error("needs `args`: an object or a list")]
+    NoArguments,
+    #[error("needs the argument `{missing}`")]
+    MissingArgument { missing: &'static str },
+    #[error("has the argument `{unknown}`; available: {known}")]
+    UnknownArgument { unknown: String, known: String },
+    #[error("has a `loop` that is neither a list nor an object")]
+    Loop,
+    #[error("has a `multiple` that is not one of: any, all, first, last")]
+    Multiple,
+}
+
 pub(super) struct Operation<'a> {
     pub(super) name: &'a str,
     pub(super) is_negated: bool,
@@ -17,14 +36,14 @@ pub(super) struct Operation<'a> {
 }
 
 impl<'a> Operation<'a> {
-    pub(super) fn parse(given: &'a Value, signatures: Signatures) -> Result<Self, String> {
-        let op = given["op"].as_str().ok_or("needs `op`")?.trim();
+    pub(super) fn parse(given: &'a Value, signatures: Signatures) -> Result<Self, SyntaxError> {
+        let op = given["op"].as_str().ok_or(SyntaxError::NoOperator)?.trim();
         let name = op.strip_prefix('!').unwrap_or(op).trim_start();
         let (_, parameters, required) =
             signatures.iter().find(|(names, ..)| names.contains(&name)).ok_or_else(|| {
                 let known: Vec<_> =
                     signatures.iter().flat_map(|(names, ..)| names.iter().copied()).collect();
-                format!("has an `op` that is not one of: {}", known.join(", "))
+                SyntaxError::UnknownOperator { known: known.join(", ") }
             })?;
         let args: JsonMap = match &given["args"] {
             Value::Object(args) => args.clone(),
@@ -38,31 +57,31 @@ impl<'a> Operation<'a> {
                 parameters.iter().map(|name| (*name).to_owned()).zip(args.iter().cloned()).collect()
             }
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
-                return Err("needs `args`: an object or a list".to_owned());
+                return Err(SyntaxError::NoArguments);
             }
         };
         if let Some(missing) =
             parameters[..*required].iter().find(|name| !args.contains_key(**name))
         {
-            return Err(format!("needs the argument `{missing}`"));
+            return Err(SyntaxError::MissingArgument { missing });
         }
         if let Some(unknown) = args.keys().find(|name| !parameters.contains(&name.as_str())) {
-            return Err(format!(
-                "has the argument `{unknown}`; available: {}",
-                parameters.join(", ")
-            ));
+            return Err(SyntaxError::UnknownArgument {
+                unknown: unknown.to_string(),
+                known: parameters.join(", "),
+            });
         }
         let items = match &given["loop"] {
             Value::Null => Vec::new(),
             Value::Array(items) => items.iter().collect(),
             item @ Value::Object(_) => vec![item],
             Value::Bool(_) | Value::Number(_) | Value::String(_) => {
-                return Err("has a `loop` that is neither a list nor an object".to_owned());
+                return Err(SyntaxError::Loop);
             }
         };
         let multiple = given["multiple"].as_str().unwrap_or("any");
         if !["any", "all", "first", "last"].contains(&multiple) {
-            return Err("has a `multiple` that is not one of: any, all, first, last".to_owned());
+            return Err(SyntaxError::Multiple);
         }
         Ok(Self { name, is_negated: op.starts_with('!'), args, items, multiple })
     }

@@ -4,10 +4,10 @@ use regex::Regex;
 use serde_json::Value;
 
 use crate::model::inspection::Operator;
-use crate::model::inspection::condition::pattern;
+use crate::model::inspection::condition::{PatternError, pattern};
 
 /// A pattern that compiles as it is keeps its meaning. Any other is translated first.
-pub(super) fn compile(op: Operator, given: &Value) -> Result<Regex, String> {
+pub(super) fn compile(op: Operator, given: &Value) -> Result<Regex, PatternError> {
     let translated = |error| pattern(op, &translate(given.as_str().ok_or(error)?).into());
     pattern(op, given).or_else(translated)
 }

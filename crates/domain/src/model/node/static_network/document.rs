@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::subnet;
 use crate::model::json::JsonMap;
+use crate::model::node::static_network::error::NetworkDataError;
 
 const NUMBERS: [&str; 3] = ["mtu", "vlan_id", "bond_miimon"];
 const NAMES: [&str; 5] = ["id", "type", "link", "vlan_link", "bond_links"];
@@ -55,20 +56,24 @@ pub fn drive_network_problem(document: &JsonMap) -> Option<String> {
         return None;
     }
     let document = Value::from(document.clone());
-    foreign_format(&document).or_else(|| check(&document).err())
+    foreign_format(&document).or_else(|| check(&document).err().map(|it| it.to_string()))
 }
 
-fn check(document: &Value) -> Result<(), String> {
-    let list = |key: &str| document[key].as_array().ok_or_else(|| format!("has no list `{key}`"));
+fn check(document: &Value) -> Result<(), NetworkDataError> {
+    let list = |key: &str| {
+        document[key].as_array().ok_or_else(|| NetworkDataError::NoList { key: key.to_string() })
+    };
     let links = list("links")?;
     optional_list("the document", document, "services")?;
     let require = |path: &str, item: &Value, keys: &[&str]| {
         let missing = keys.iter().find(|key| item.get(key).is_none());
-        missing.map_or(Ok(()), |key| Err(format!("has no `{key}` in {path}")))
+        missing.map_or(Ok(()), |key| {
+            Err(NetworkDataError::MissingKey { key: key.to_string(), path: path.to_string() })
+        })
     };
     let resolve = |path: &str, id: &Value| {
         let found = links.iter().find(|link| link["id"] == *id);
-        found.map(drop).ok_or_else(|| format!("names a link in {path} that is not in `links`"))
+        found.map(drop).ok_or_else(|| NetworkDataError::DanglingLink { path: path.to_string() })
     };
     for (index, link) in links.iter().enumerate() {
         let path = format!("links[{index}]");
@@ -81,9 +86,7 @@ fn check(document: &Value) -> Result<(), String> {
         require(&path, link, keys)?;
         let address = link["ethernet_mac_address"].as_str().unwrap_or_default();
         if keys.contains(&"ethernet_mac_address") && !address.contains(':') {
-            return Err(format!(
-                "has no `ethernet_mac_address` in {path} that is written with colons"
-            ));
+            return Err(NetworkDataError::MacAddress { path: path.to_string() });
         }
         let members = link["bond_links"].as_array().into_iter().flatten();
         members.chain(link.get("vlan_link")).try_for_each(|id| resolve(&path, id))?;
@@ -101,18 +104,22 @@ fn check(document: &Value) -> Result<(), String> {
             // cloud-init has a default netmask.
             let netmask = network["netmask"].as_str().filter(|it| !it.is_empty()).or(Some("24"));
             subnet(network["ip_address"].as_str().unwrap_or_default(), netmask)
-                .map_err(|_| format!("has no valid `ip_address` and `netmask` in {path}"))?;
+                .map_err(|_| NetworkDataError::IpAddress { path: path.to_string() })?;
         }
     }
     Ok(())
 }
 
 /// cloud-init accepts an absent list, but not null.
-fn optional_list<'a>(path: &str, item: &'a Value, key: &str) -> Result<&'a [Value], String> {
+fn optional_list<'a>(
+    path: &str,
+    item: &'a Value,
+    key: &str,
+) -> Result<&'a [Value], NetworkDataError> {
     match item.get(key) {
         None => Ok(&[]),
         Some(Value::Array(items)) => Ok(items),
-        Some(_) => Err(format!("has `{key}` in {path} that is not a list")),
+        Some(_) => Err(NetworkDataError::NotAList { key: key.to_string(), path: path.to_string() }),
     }
 }
 

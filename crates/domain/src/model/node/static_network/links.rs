@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::model::node::static_network::error::NetworkDataError;
 use crate::model::port::MacAddress;
 
 /// Link types that denote a network card.
@@ -21,6 +22,29 @@ const BOND_MODES: [&str; 7] = [
     "balance-alb",
 ];
 const HASH_POLICIES: [&str; 5] = ["layer2", "layer3+4", "layer2+3", "encap2+3", "encap3+4"];
+
+/// The fault of one link. The text follows its id.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LinkError {
+    #[error("with MAC address `{text}`, which is invalid")]
+    Address { text: String },
+    #[error("with {key} `{text}`; available: {known}")]
+    Choice { key: String, text: String, known: String },
+    #[error("that depends on itself")]
+    Cycle,
+    #[error("below more than three others")]
+    TooDeep,
+    #[error("without ethernet_mac_address")]
+    NoAddress,
+    #[error("of type `{kind}`; available: phy, bond and vlan")]
+    Kind { kind: String },
+    #[error("with no bond_links, or with one that is not a card")]
+    BondMembers,
+    #[error("without a vlan_id from 1 to 4094")]
+    VlanId,
+    #[error("without vlan_link")]
+    VlanParent,
+}
 
 #[derive(Deserialize)]
 pub(super) struct GivenLink {
@@ -47,14 +71,13 @@ impl GivenLink {
         CARDS.contains(&self.kind.as_str()) && self.mtu.is_none_or(|mtu| mtu == 1500)
     }
 
-    fn wrong(&self, reason: &str) -> String {
-        format!("has link `{}` {reason}", self.id)
+    fn wrong(&self, reason: LinkError) -> NetworkDataError {
+        NetworkDataError::Link { id: self.id.to_string(), reason }
     }
 
-    fn mac_address(&self) -> Result<Option<MacAddress>, String> {
+    fn mac_address(&self) -> Result<Option<MacAddress>, NetworkDataError> {
         let parse = |text: &String| {
-            text.parse()
-                .map_err(|_| self.wrong(&format!("with MAC address `{text}`, which is invalid")))
+            text.parse().map_err(|_| self.wrong(LinkError::Address { text: text.to_string() }))
         };
         self.vlan_mac_address
             .as_ref()
@@ -71,7 +94,7 @@ impl GivenLink {
         value: &Value,
         names: &[&'static str],
         default: usize,
-    ) -> Result<&'static str, String> {
+    ) -> Result<&'static str, NetworkDataError> {
         let text = match value {
             Value::Null => return Ok(names[default]),
             Value::String(text) => text.clone(),
@@ -84,7 +107,11 @@ impl GivenLink {
             .enumerate()
             .find(|(number, name)| text == **name || text == number.to_string());
         found.map(|(_, name)| *name).ok_or_else(|| {
-            self.wrong(&format!("with {key} `{text}`; available: {}", names.join(", ")))
+            self.wrong(LinkError::Choice {
+                key: key.to_string(),
+                text: text.to_string(),
+                known: names.join(", "),
+            })
         })
     }
 }
@@ -109,17 +136,17 @@ impl<'a> Links<'a> {
 
     /// Sets up a link after the links it depends on. Returns its name in the ramdisk, which for a
     /// card is its MAC address.
-    pub(super) fn set_up(&mut self, id: &str) -> Result<String, String> {
+    pub(super) fn set_up(&mut self, id: &str) -> Result<String, NetworkDataError> {
         let link = self
             .given
             .iter()
             .find(|link| link.id == id)
-            .ok_or_else(|| format!("has no link `{id}`, which a network or link names"))?;
+            .ok_or_else(|| NetworkDataError::UnknownLink { id: id.to_string() })?;
         if let Some(name) = self.names.get(id) {
-            return name.clone().ok_or_else(|| link.wrong("that depends on itself"));
+            return name.clone().ok_or_else(|| link.wrong(LinkError::Cycle));
         }
         if self.names.values().filter(|name| name.is_none()).count() > 3 {
-            return Err(link.wrong("below more than three others"));
+            return Err(link.wrong(LinkError::TooDeep));
         }
         self.names.insert(&link.id, None);
         let address = link.mac_address()?.map(|address| address.to_string());
@@ -135,10 +162,10 @@ impl<'a> Links<'a> {
                 name
             }
             kind if CARDS.contains(&kind) => {
-                address.ok_or_else(|| link.wrong("without ethernet_mac_address"))?
+                address.ok_or_else(|| link.wrong(LinkError::NoAddress))?
             }
             kind => {
-                return Err(link.wrong(&format!("of type `{kind}`; available: phy, bond and vlan")));
+                return Err(link.wrong(LinkError::Kind { kind: kind.to_string() }));
             }
         };
         self.lines.extend(link.mtu.map(|mtu| format!("mtu {name} {mtu}")));
@@ -146,11 +173,11 @@ impl<'a> Links<'a> {
         Ok(name)
     }
 
-    fn bond(&mut self, link: &GivenLink) -> Result<String, String> {
+    fn bond(&mut self, link: &GivenLink) -> Result<String, NetworkDataError> {
         let members =
             link.bond_links.iter().map(|id| self.set_up(id)).collect::<Result<Vec<_>, _>>()?;
         if members.is_empty() || !members.iter().all(|name| name.contains(':')) {
-            return Err(link.wrong("with no bond_links, or with one that is not a card"));
+            return Err(link.wrong(LinkError::BondMembers));
         }
         let mode = link.choice("bond_mode", &link.bond_mode, &BOND_MODES, 1)?;
         let policy =
@@ -158,13 +185,13 @@ impl<'a> Links<'a> {
         Ok(format!("{mode} {policy} {} {}", link.bond_miimon.unwrap_or(100), members.join(" ")))
     }
 
-    fn vlan(&mut self, link: &GivenLink) -> Result<String, String> {
+    fn vlan(&mut self, link: &GivenLink) -> Result<String, NetworkDataError> {
         let id = link
             .vlan_id
             .filter(|id| (1..=4094).contains(id))
-            .ok_or_else(|| link.wrong("without a vlan_id from 1 to 4094"))?;
-        let parent =
-            self.set_up(link.vlan_link.as_deref().ok_or_else(|| link.wrong("without vlan_link"))?)?;
+            .ok_or_else(|| link.wrong(LinkError::VlanId))?;
+        let parent = self
+            .set_up(link.vlan_link.as_deref().ok_or_else(|| link.wrong(LinkError::VlanParent))?)?;
         Ok(format!("{parent} {id}"))
     }
 }
