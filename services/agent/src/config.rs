@@ -49,7 +49,7 @@ pub struct Config {
         env = "BESSEMER_CA_SHA256",
         value_name = "HEX",
         conflicts_with = "ca_file",
-        value_parser = fingerprint
+        value_parser = str::parse::<Fingerprint>
     )]
     pub ca_sha256: Option<Fingerprint>,
     /// MAC address of a network interface. Default: all that the kernel reports.
@@ -89,10 +89,6 @@ pub struct Config {
     /// gRPC endpoint of an OpenTelemetry collector that traces are sent to, such as `http://10.0.0.1:4317`.
     #[arg(long, env = "BESSEMER_OTLP_ENDPOINT", value_name = "URL")]
     pub otlp_endpoint: Option<String>,
-}
-
-fn fingerprint(text: &str) -> Result<Fingerprint, String> {
-    text.parse()
 }
 
 impl Config {

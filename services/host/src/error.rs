@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use bessemer_runtime::telemetry::TelemetryError;
 use bessemer_runtime::tls::{InvalidTls, InvalidUrl};
 
+use crate::checks::CheckError;
 use crate::plan::dnsmasq::Unservable;
 use crate::plan::watchdog::Fault;
 
@@ -26,7 +27,7 @@ pub enum Error {
     #[error("{file} is not updated, because its service would not start with it: {reason}")]
     NotUpdated { file: &'static str, reason: String },
     #[error("{program} would not start again: {reason}")]
-    WouldNotStart { program: &'static str, reason: String },
+    WouldNotStart { program: &'static str, reason: CheckError },
     #[error("the NATS server {0}; the manager restarts it until it works")]
     Nats(Fault),
     #[error("the NATS server is stopped until the disk of {} has free space", .0.display())]

@@ -277,7 +277,7 @@ fn invalid(field: &'static str, value: &str, message: String) -> PrepareError {
 fn source(text: &str) -> Result<(Source, String), PrepareError> {
     let refused = |message: String| invalid("image.source", text, message);
     if let Some(rest) = text.strip_prefix("oci://") {
-        let reference = Reference::parse(rest).map_err(refused)?;
+        let reference = Reference::parse(rest).map_err(|it| refused(it.to_string()))?;
         let name = reference.name().to_owned();
         return Ok((Source::Oci(reference), name));
     }

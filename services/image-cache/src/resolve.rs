@@ -35,7 +35,7 @@ pub(crate) async fn request(
         let complete = async {
             let glance = shared.origins.glance()?;
             let record = with_retries(|| glance.record(id, access.project())).await?;
-            record.complete(&mut spec).map_err(FetchError::Permanent)
+            record.complete(&mut spec).map_err(|it| FetchError::Permanent(it.to_string()))
         };
         shared.origins.in_time(complete).await.map_err(|error| error.of_source(&spec.source))?;
     }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use bessemer_host::checks::Checks;
+use bessemer_host::checks::{CheckError, Checks};
 use bessemer_host::files::{HostDirs, Service};
 use bessemer_runtime::chain;
 use bessemer_runtime::config::{Binding, ConfigError, Settings};
@@ -44,12 +44,14 @@ pub(super) struct InProcess;
 
 #[tonic::async_trait]
 impl Checks for InProcess {
-    async fn config(&self, service: Service, path: &Path) -> Result<(), String> {
-        check(service, path).await.map_err(|error| chain(&*error))
+    async fn config(&self, service: Service, path: &Path) -> Result<(), CheckError> {
+        check(service, path).await.map_err(|it| CheckError::Refused(it.into()))
     }
 
-    async fn backup(&self, path: &Path) -> Result<(), String> {
-        block_in_place(|| bessemer_api::backup::verify(path)).map(drop).map_err(|it| it.to_string())
+    async fn backup(&self, path: &Path) -> Result<(), CheckError> {
+        block_in_place(|| bessemer_api::backup::verify(path))
+            .map(drop)
+            .map_err(|it| CheckError::Refused(it.into()))
     }
 }
 

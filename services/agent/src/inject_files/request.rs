@@ -12,6 +12,25 @@ use crate::task::TaskError;
 /// JSON pointers to the file lists in the step's input. The node's files come first.
 const LISTS: [&str; 2] = ["/node/properties/inject_files", "/args/files"];
 
+/// An invalid entry of `files`. The text follows its position.
+#[derive(Debug, thiserror::Error)]
+enum FileError {
+    #[error("is invalid: {error}")]
+    Shape { error: serde_json::Error },
+    #[error("has path `{path}`, which is not a valid file path")]
+    Path { path: String },
+    #[error("has path `{path}`, which does not identify a partition; set `partition`")]
+    NoPartition { path: String },
+    #[error("has neither `content` nor `deleted`")]
+    NoContent,
+    #[error("has both `content` and `deleted`")]
+    ContentAndDeleted,
+    #[error("has a URL with `{{`: it must be complete")]
+    Template,
+    #[error("has a `content` that is neither a URL nor base64: {error}")]
+    Content { error: base64::DecodeError },
+}
+
 #[derive(Debug, PartialEq)]
 pub(super) struct Request {
     pub(super) files: Vec<InjectedFile>,
@@ -69,8 +88,9 @@ impl Request {
                 Some(_) => return Err(TaskError::invalid("files", list, "is not a list")),
             };
             for (place, file) in written.iter().enumerate() {
-                let file = read(file)
-                    .map_err(|why| TaskError::invalid("files", format!("{list}/{place}"), why))?;
+                let file = read(file).map_err(|why| {
+                    TaskError::invalid("files", format!("{list}/{place}"), why.to_string())
+                })?;
                 files.push(file);
             }
         }
@@ -80,20 +100,18 @@ impl Request {
 }
 
 /// Parses and validates one file entry.
-fn read(file: &Value) -> Result<InjectedFile, String> {
-    let written = Written::deserialize(file).map_err(|error| format!("is invalid: {error}"))?;
+fn read(file: &Value) -> Result<InjectedFile, FileError> {
+    let written = Written::deserialize(file).map_err(|error| FileError::Shape { error })?;
     let path = Path::new(written.path.trim_start_matches('/'));
     let is_file = path.components().all(|part| matches!(part, Component::Normal(_)))
         && !written.path.ends_with('/')
         && path.file_name().is_some();
     if !is_file {
-        return Err(format!("has path `{}`, which is not a valid file path", written.path));
+        return Err(FileError::Path { path: written.path.to_string() });
     }
     if written.partition.is_none() && path.components().count() == 1 {
         let path = &written.path;
-        return Err(format!(
-            "has path `{path}`, which does not identify a partition; set `partition`"
-        ));
+        return Err(FileError::NoPartition { path: path.to_string() });
     }
     Ok(InjectedFile {
         path: path.to_owned(),
@@ -106,20 +124,18 @@ fn read(file: &Value) -> Result<InjectedFile, String> {
     })
 }
 
-fn content(content: Option<String>, is_deleted: bool) -> Result<Option<Content>, String> {
+fn content(content: Option<String>, is_deleted: bool) -> Result<Option<Content>, FileError> {
     match content {
         None if is_deleted => Ok(None),
-        None => Err("has neither `content` nor `deleted`".to_owned()),
-        Some(_) if is_deleted => Err("has both `content` and `deleted`".to_owned()),
-        Some(url) if url.contains("://") && url.contains('{') => {
-            Err("has a URL with `{`: it must be complete".to_owned())
-        }
+        None => Err(FileError::NoContent),
+        Some(_) if is_deleted => Err(FileError::ContentAndDeleted),
+        Some(url) if url.contains("://") && url.contains('{') => Err(FileError::Template),
         Some(url) if url.contains("://") => Ok(Some(Content::Url(url))),
         // `base64` breaks its lines.
         Some(encoded) => BASE64
             .decode(encoded.split_ascii_whitespace().collect::<String>())
             .map(|bytes| Some(Content::Bytes(bytes)))
-            .map_err(|error| format!("has a `content` that is neither a URL nor base64: {error}")),
+            .map_err(|error| FileError::Content { error }),
     }
 }
 

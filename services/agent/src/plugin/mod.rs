@@ -5,6 +5,7 @@ mod record;
 
 mod step;
 
+use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -23,6 +24,25 @@ const DESCRIBE_LIMIT: Duration = Duration::from_secs(10);
 
 /// Largest description. All of them travel in one message, of 1 MiB at most.
 const DESCRIPTION_BYTES_MAX: usize = 64 * 1024;
+
+/// A plug-in that does not describe its steps.
+#[derive(Debug, thiserror::Error)]
+enum DescribeError {
+    #[error("cannot be run: {error}")]
+    Spawn { error: io::Error },
+    #[error("`describe` took longer than {} s", DESCRIBE_LIMIT.as_secs())]
+    TimedOut,
+    #[error("`describe` was stopped")]
+    Stopped,
+    #[error("`describe` failed: {error}")]
+    Wait { error: io::Error },
+    #[error("`describe` ended with {status}{output}")]
+    Failed { status: std::process::ExitStatus, output: String },
+    #[error("`describe` prints more than {DESCRIPTION_BYTES_MAX} bytes")]
+    TooLong,
+    #[error("`describe` prints an invalid description: {error}")]
+    Shape { error: serde_json::Error },
+}
 
 /// The steps offered by this machine's plug-ins.
 #[derive(Debug, Default)]
@@ -61,7 +81,7 @@ impl Plugins {
         for file in files {
             match describe(&file).await {
                 Ok(steps) => plugins.add(&file, steps),
-                Err(fault) => plugins.note_fault(&file, &fault),
+                Err(fault) => plugins.note_fault(&file, &fault.to_string()),
             }
         }
         // Built-in steps come last, so that a site can override them.
@@ -126,10 +146,10 @@ fn executables(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-async fn describe(file: &Path) -> Result<Vec<OfferedStep>, String> {
+async fn describe(file: &Path) -> Result<Vec<OfferedStep>, DescribeError> {
     let mut command = Command::new(file);
     command.arg("describe");
-    let process = Process::spawn(command).map_err(|error| format!("cannot be run: {error}"))?;
+    let process = Process::spawn(command).map_err(|error| DescribeError::Spawn { error })?;
     let mut printed = Vec::new();
     let keep = |line: &[u8]| {
         if printed.len() <= DESCRIPTION_BYTES_MAX {
@@ -140,18 +160,18 @@ async fn describe(file: &Path) -> Result<Vec<OfferedStep>, String> {
     let never = CancellationToken::new();
     let ended = process.finish(Vec::new(), DESCRIBE_LIMIT, &never, keep).await;
     let (status, said) = ended.map_err(|cut| match cut {
-        Cut::TimedOut => format!("`describe` took longer than {} s", DESCRIBE_LIMIT.as_secs()),
-        Cut::Stopped => "`describe` was stopped".to_owned(),
-        Cut::Io(error) => format!("`describe` failed: {error}"),
+        Cut::TimedOut => DescribeError::TimedOut,
+        Cut::Stopped => DescribeError::Stopped,
+        Cut::Io(error) => DescribeError::Wait { error },
     })?;
     if !status.success() {
-        return Err(format!("`describe` ended with {status}{}", said.as_reason()));
+        return Err(DescribeError::Failed { status, output: said.as_reason() });
     }
     if printed.len() > DESCRIPTION_BYTES_MAX {
-        return Err(format!("`describe` prints more than {DESCRIPTION_BYTES_MAX} bytes"));
+        return Err(DescribeError::TooLong);
     }
-    let description: Description = serde_json::from_slice(&printed)
-        .map_err(|error| format!("`describe` prints an invalid description: {error}"))?;
+    let description: Description =
+        serde_json::from_slice(&printed).map_err(|error| DescribeError::Shape { error })?;
     Ok(description.steps)
 }
 

@@ -13,24 +13,39 @@ use crate::operations::api::Api;
 /// A fraction of the election timeout.
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 
+/// Why a member serves no requests.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum NotReady {
+    #[error("the ledger has failed: {failure}")]
+    Failed { failure: String },
+    #[error("waiting for {what}")]
+    Waiting { what: String },
+    #[error("no leader is known")]
+    NoLeader,
+    #[error("leads, but too few of the other voters answer")]
+    NoQuorum,
+    #[error("catching up with the leader")]
+    Behind,
+}
+
 /// Returns the reason if this member cannot serve requests.
-pub(crate) fn check_serving(status: &Status) -> Result<(), String> {
+pub(crate) fn check_serving(status: &Status) -> Result<(), NotReady> {
     match (&status.failure, &status.waits_for, status.leader) {
-        (Some(failure), ..) => Err(format!("the ledger has failed: {failure}")),
-        (None, Some(what), _) => Err(format!("waiting for {what}")),
-        (None, None, None) => Err("no leader is known".to_owned()),
+        (Some(failure), ..) => Err(NotReady::Failed { failure: failure.to_string() }),
+        (None, Some(what), _) => Err(NotReady::Waiting { what: what.to_string() }),
+        (None, None, None) => Err(NotReady::NoLeader),
         (None, None, Some(leader)) if leader == status.member_id && !has_majority(status) => {
-            Err("leads, but too few of the other voters answer".to_owned())
+            Err(NotReady::NoQuorum)
         }
         (None, None, Some(_)) => Ok(()),
     }
 }
 
 /// A rolling restart goes on to the next member when this one is ready, so it must have the log.
-pub(crate) fn readiness(api: &Api) -> Result<(), String> {
+pub(crate) fn readiness(api: &Api) -> Result<(), NotReady> {
     check_serving(&api.ledger.status())?;
     let has_caught_up = api.has_caught_up.load(Ordering::Relaxed);
-    has_caught_up.then_some(()).ok_or_else(|| "catching up with the leader".to_owned())
+    has_caught_up.then_some(()).ok_or_else(|| NotReady::Behind)
 }
 
 /// Whether this leader reaches a quorum. A partitioned leader does not step down, but cannot

@@ -64,7 +64,7 @@ pub(crate) fn monitor(api: &Arc<Api>, commands: &CommandMetrics) -> Monitor {
             gauges.status(&asked.ledger.status());
             gauges.state(&asked.ledger.state());
         }),
-        ready: Box::new(move || health::readiness(&told)),
+        ready: Box::new(move || health::readiness(&told).map_err(|it| it.to_string())),
     }
 }
 

@@ -106,7 +106,10 @@ impl Api {
         let interfaces = verdicts.into_iter().map(|(interface, verdict)| v1::InterfaceVerdict {
             interface: interface.to_owned(),
             result: verdict.is_ok(),
-            reason: verdict.err().map(|reason| redact::text(&reason)).unwrap_or_default(),
+            reason: verdict
+                .err()
+                .map(|reason| redact::text(&reason.to_string()))
+                .unwrap_or_default(),
         });
         Ok(v1::ValidateNodeResponse { interfaces: interfaces.collect() })
     }

@@ -7,7 +7,7 @@ use bessemer_domain::model::ids::{ConductorId, NodeId};
 use bessemer_domain::model::site::settings;
 use bessemer_domain::queries::lookup;
 use bessemer_domain::queries::share::{self, Delta, Follower};
-use bessemer_domain::{EventRecord, State};
+use bessemer_domain::{EventRecord, Revision, State};
 use bessemer_ledger::{Ledger, StoredEvent};
 use bessemer_proto::v1;
 use bessemer_proto::v1::ShareUpdate;
@@ -48,6 +48,21 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A request to follow a share, answered with the state that the changes start from.
 pub(crate) type Subscription = (Follower, mpsc::Sender<Vec<ShareUpdate>>, oneshot::Sender<State>);
+
+/// Why the changes of a round cannot be sent.
+#[derive(Debug, thiserror::Error)]
+enum RoundError {
+    #[error("the member has applied {count} events at once")]
+    TooMany { count: u64 },
+    #[error("the events after revision {revision} are not available")]
+    Gap { revision: Revision },
+    #[error(transparent)]
+    Store(#[from] bessemer_ledger::StoreError),
+    #[error(transparent)]
+    Encoding(#[from] serde_json::Error),
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+}
 
 impl Api {
     pub(crate) async fn follow_share(
@@ -180,7 +195,7 @@ impl Router {
         let changes = match changes(ledger, before, &self.state, &self.followers).await {
             Ok(changes) => changes,
             Err(reason) => {
-                tracing::warn!(reason, "conductors have to fetch their shares again");
+                tracing::warn!(%reason, "conductors have to fetch their shares again");
                 self.followers.clear();
                 self.subscribers.clear();
                 return 0;
@@ -211,18 +226,16 @@ async fn changes(
     before: State,
     after: &State,
     followers: &[Follower],
-) -> Result<Vec<Option<Vec<ShareUpdate>>>, String> {
+) -> Result<Vec<Option<Vec<ShareUpdate>>>, RoundError> {
     let count = after.tip().revision.0.saturating_sub(before.tip().revision.0);
     if count > EVENTS_PER_ROUND_MAX {
-        return Err(format!("the member has applied {count} events at once"));
+        return Err(RoundError::TooMany { count });
     }
     if count <= EVENTS_INLINE_MAX && before.conductors().eq(after.conductors()) {
         return compute(ledger, &before, after, followers);
     }
     let (ledger, after, followers) = (ledger.clone(), after.clone(), followers.to_vec());
-    spawn_blocking(move || compute(&ledger, &before, &after, &followers))
-        .await
-        .map_err(|error| error.to_string())?
+    spawn_blocking(move || compute(&ledger, &before, &after, &followers)).await?
 }
 
 fn compute(
@@ -230,26 +243,25 @@ fn compute(
     before: &State,
     after: &State,
     followers: &[Follower],
-) -> Result<Vec<Option<Vec<ShareUpdate>>>, String> {
+) -> Result<Vec<Option<Vec<ShareUpdate>>>, RoundError> {
     let mut events: Vec<StoredEvent> = Vec::new();
     let (mut revision, last) = (before.tip().revision, after.tip().revision);
     while revision < last {
         let limit = usize::try_from(last.0 - revision.0).unwrap_or(usize::MAX);
-        let page = ledger.events_after(revision, limit).map_err(|error| error.to_string())?;
+        let page = ledger.events_after(revision, limit)?;
         if page.first().is_none_or(|first| first.revision != revision.next()) {
-            return Err(format!("the events after revision {revision} are not available"));
+            return Err(RoundError::Gap { revision });
         }
         revision = page.last().map_or(last, |event| event.revision);
         events.extend(page);
     }
     let subjects: Result<Vec<_>, _> =
         events.iter().map(|event| EventRecord::subject_of(&event.record)).collect();
-    let deltas =
-        share::deltas(before, after, &subjects.map_err(|error| error.to_string())?, followers);
+    let deltas = share::deltas(before, after, &subjects?, followers);
     let encode = |delta: Delta| {
         (delta != Delta::default()).then(|| messages(delta, &events, after)).transpose()
     };
-    deltas.into_iter().map(encode).collect::<Result<_, _>>().map_err(|error| error.to_string())
+    deltas.into_iter().map(encode).collect::<Result<_, _>>().map_err(RoundError::Encoding)
 }
 
 fn messages(

@@ -2,29 +2,69 @@
 //! APIs.
 
 use std::collections::HashSet;
+use std::fmt;
 
-use bessemer_domain::State;
 use bessemer_domain::machine::rules::identity::check_bmc;
+use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, HardwareType, Node, NodeSpec, glance_image, key_problems,
 };
 use bessemer_domain::model::order::ImageRequest;
 use bessemer_domain::queries::access::{View, check_granted};
 use bessemer_domain::queries::readiness;
+use bessemer_domain::{Invalid, Reason, State};
 use bessemer_hardware::HardwareError;
 use bessemer_proto::v1;
 use bessemer_runtime::deadline;
 use bessemer_secrets::KeyRing;
-use bessemer_wire::{deployment, redact};
+use bessemer_wire::{ApiError, deployment, redact};
 
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
 use crate::operations::deployment::pipeline::{Checked, Purpose};
 
-use crate::operations::instance_info::{described_deployment, describes_deployment};
+use crate::operations::instance_info::{Malformed, described_deployment, describes_deployment};
 
 /// An interface and its validation result.
-pub(crate) type Verdict = (&'static str, Result<(), String>);
+pub(crate) type Verdict = (&'static str, Result<(), Obstacles>);
+
+/// What keeps an interface of a node from working.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Obstacle {
+    #[error(transparent)]
+    Address(#[from] bessemer_hardware::HardwareError),
+    #[error("no deployment is given, nor does instance_info describe one (image_source, …)")]
+    NoDeployment,
+    #[error("the node has an earlier tenant's system; undeploy it first")]
+    EarlierSystem,
+    #[error("no conductor that can drive it is online")]
+    NoConductor,
+    #[error("its power has not been seen yet; `manage` reads it")]
+    PowerUnknown,
+    #[error(transparent)]
+    Invalid(#[from] Invalid),
+    #[error(transparent)]
+    InstanceInfo(#[from] Malformed),
+    #[error(transparent)]
+    Request(#[from] ApiError),
+    #[error("{}", .0.message)]
+    Problem(Problem),
+    /// The node's stored error.
+    #[error("{0}")]
+    LastError(String),
+}
+
+/// All obstacles of one interface.
+#[derive(Debug)]
+pub(crate) struct Obstacles(Vec<Obstacle>);
+
+impl fmt::Display for Obstacles {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut texts: Vec<_> = self.0.iter().map(Obstacle::to_string).collect();
+        texts.dedup();
+        f.write_str(&texts.join("; "))
+    }
+}
 
 impl Api {
     /// Validates every applicable interface. Uses the given deployment, else that of
@@ -39,42 +79,37 @@ impl Api {
         let view = View::new(requester.who.project(), state, node);
         let node = &*view.node_with_settings();
         let deploy = match requested(self.keys.as_ref(), node, given) {
-            None => {
-                Err("no deployment is given, nor does instance_info describe one (image_source, …)"
-                    .to_owned())
-            }
+            None => Err(Obstacle::NoDeployment),
             Some(Err(problem)) => Err(problem),
             Some(Ok(spec)) => self.check_requested(requester, state, node, spec).await,
         };
         let keys = key_problems(&node.spec);
         let boots_nothing =
             given.is_some_and(|given| given.deploy_interface == DeployInterface::Fake.as_str());
-        let verdict = |interface: &'static str, results: &[Result<(), String>]| {
-            let keys = keys
-                .iter()
-                .filter(|problem| problem.interface == interface)
-                .map(|problem| problem.message.as_str());
-            let failures = results.iter().filter_map(|it| it.as_ref().err()).map(String::as_str);
-            let mut reasons: Vec<&str> = keys.chain(failures).collect();
-            reasons.dedup();
-            (interface, if reasons.is_empty() { Ok(()) } else { Err(reasons.join("; ")) })
+        let verdict = |interface: &'static str, results: Vec<Result<(), Obstacle>>| {
+            let keys = keys.iter().filter(|it| it.interface == interface);
+            let keys =
+                keys.map(|it| Obstacle::Problem(Problem::new(Reason::UnsupportedKey, &it.message)));
+            let all: Vec<_> = keys.chain(results.into_iter().filter_map(Result::err)).collect();
+            (interface, if all.is_empty() { Ok(()) } else { Err(Obstacles(all)) })
         };
-        let mut verdicts = vec![
-            verdict(
-                "boot",
-                &[driven(state, node)
-                    .and_then(|()| if boots_nothing { Ok(()) } else { self.agent(state, node) })],
-            ),
-            verdict("deploy", &[settings(node, given), deploy]),
-            verdict("inspect", &[driven(state, node)]),
-            verdict("management", &[driven(state, node)]),
-            verdict("power", &[own_bmc(state, node), power(node, requester.expects_ironic)]),
-        ];
+        let mut verdicts =
+            vec![
+                verdict(
+                    "boot",
+                    vec![driven(state, node).and_then(|()| {
+                        if boots_nothing { Ok(()) } else { self.agent(state, node) }
+                    })],
+                ),
+                verdict("deploy", vec![settings(node, given), deploy]),
+                verdict("inspect", vec![driven(state, node)]),
+                verdict("management", vec![driven(state, node)]),
+                verdict("power", vec![own_bmc(state, node), power(node, requester.expects_ironic)]),
+            ];
         if node.spec.network_backend().is_some() {
-            let hidden =
-                || Err("the node has an earlier tenant's system; undeploy it first".to_owned());
+            let hidden = || Err(Obstacle::EarlierSystem);
             let checked = if view.hides_system() { hidden() } else { network(state, node) };
-            verdicts.insert(4, verdict("network", &[checked]));
+            verdicts.insert(4, verdict("network", vec![checked]));
         }
         verdicts
     }
@@ -91,11 +126,9 @@ impl Api {
             if given.image.as_ref().is_some_and(|it| ImageRequest::is_prepared(&it.source)) {
                 return Ok(());
             }
-            let spec = self
-                .check_resolved(state, Purpose::Deploy(node), &given)
-                .map_err(|it| it.to_string())?;
+            let spec = self.check_resolved(state, Purpose::Deploy(node), &given)?;
             check_accepted(state, node, &spec)?;
-            self.preflight(state, node, &spec, None).map_err(|problem| problem.message)
+            self.preflight(state, node, &spec, None).map_err(Obstacle::Problem)
         });
         let results = [
             own_bmc(state, node),
@@ -106,7 +139,7 @@ impl Api {
         ];
         let keys = key_problems(&node.spec).into_iter().map(|problem| problem.message);
         let mut seen = HashSet::new();
-        keys.chain(results.into_iter().filter_map(Result::err))
+        keys.chain(results.into_iter().filter_map(|it| Some(it.err()?.to_string())))
             .filter(|problem| seen.insert(problem.clone()))
             .map(|problem| redact::text(&problem))
             .collect()
@@ -118,60 +151,59 @@ impl Api {
         state: &State,
         node: &Node,
         given: v1::DeploymentSpec,
-    ) -> Result<(), String> {
+    ) -> Result<(), Obstacle> {
         let checked = self.check_request(requester, state, Purpose::Deploy(node), given);
         let checked = deadline::scope(deadline::BRIEF, checked).await;
-        let Checked { spec, image, .. } = checked.map_err(|it| it.to_string())?;
+        let Checked { spec, image, .. } = checked?;
         check_accepted(state, node, &spec)?;
         let project = requester.who.project();
-        check_granted(project, state, node, &spec).map_err(|it| it.to_string())?;
+        check_granted(project, state, node, &spec).map_err(ApiError::from)?;
         let image = match image {
             Some(image) => Some(image),
             // The image may have been fetched with a login that the project may not use.
             None if project.is_some() => None,
             None => self.find_prepared(&spec).await.filter(|image| image.boot.is_some()),
         };
-        match self.preflight(state, node, &spec, image.as_ref()).map_err(|it| it.message) {
+        match (self.preflight(state, node, &spec, image.as_ref()), self.agent(state, node)) {
             // Reported for the boot interface.
-            failed if failed == self.agent(state, node) => Ok(()),
-            checked => checked,
+            (Err(problem), Err(Obstacle::Problem(of_agent))) if problem == of_agent => Ok(()),
+            (checked, _) => checked.map_err(Obstacle::Problem),
         }
     }
 
     /// Whether the machine has a ramdisk to boot, and its agent could be identified.
-    fn agent(&self, state: &State, node: &Node) -> Result<(), String> {
-        readiness::check_agent(state, node, self.ramdisks(state, node))
-            .map_err(|problem| problem.message)
+    fn agent(&self, state: &State, node: &Node) -> Result<(), Obstacle> {
+        readiness::check_agent(state, node, self.ramdisks(state, node)).map_err(Obstacle::Problem)
     }
 }
 
 /// Whether the ledger would accept the deployment, were the node available.
-fn check_accepted(state: &State, node: &Node, spec: &DeploymentSpec) -> Result<(), String> {
+fn check_accepted(state: &State, node: &Node, spec: &DeploymentSpec) -> Result<(), Obstacle> {
     let checked = state.with_hints(node, spec).and_then(|it| node.check_deployment(&it));
-    checked.map_err(|invalid| invalid.under("deployment").to_string())
+    checked.map_err(|invalid| invalid.under("deployment").into())
 }
 
 /// The node's own boot settings, disk policy and root device hints, unless a given deployment has
 /// hints instead.
-fn settings(node: &Node, given: Option<&v1::DeploymentSpec>) -> Result<(), String> {
+fn settings(node: &Node, given: Option<&v1::DeploymentSpec>) -> Result<(), Obstacle> {
     let has_own_hints = given.is_some_and(|given| !given.root_device.is_empty());
     let deployment = if has_own_hints { Ok(()) } else { readiness::check_deployment(node, None) };
-    deployment.and_then(|()| readiness::check_disks(node)).map_err(|problem| problem.message)
+    deployment.and_then(|()| readiness::check_disks(node)).map_err(Obstacle::Problem)
 }
 
-fn network(state: &State, node: &Node) -> Result<(), String> {
-    bessemer_domain::queries::network::check_node(state, node).map_err(|problem| problem.message)
+fn network(state: &State, node: &Node) -> Result<(), Obstacle> {
+    bessemer_domain::queries::network::check_node(state, node).map_err(Obstacle::Problem)
 }
 
-fn own_bmc(state: &State, node: &Node) -> Result<(), String> {
-    check_bmc(state, node).map_err(|problem| problem.message)
+fn own_bmc(state: &State, node: &Node) -> Result<(), Obstacle> {
+    check_bmc(state, node).map_err(Obstacle::Problem)
 }
 
 /// Checks that an online conductor can drive the node.
-fn driven(state: &State, node: &Node) -> Result<(), String> {
+fn driven(state: &State, node: &Node) -> Result<(), Obstacle> {
     match state.owner(node) {
         Some(_) => Ok(()),
-        None => Err("no conductor that can drive it is online".to_owned()),
+        None => Err(Obstacle::NoConductor),
     }
 }
 
@@ -180,14 +212,14 @@ fn requested(
     keys: Option<&KeyRing>,
     node: &Node,
     given: Option<&v1::DeploymentSpec>,
-) -> Option<Result<v1::DeploymentSpec, String>> {
+) -> Option<Result<v1::DeploymentSpec, Obstacle>> {
     match (given, &node.deployment) {
         (Some(given), _) => Some(Ok(given.clone())),
         (None, Some(held)) if !describes_deployment(node) => {
             Some(Ok(deployment::spec_to_proto(&held.asked())))
         }
         (None, None) if node.spec.instance_info.is_empty() => None,
-        (None, _) => Some(described_deployment(keys, node)),
+        (None, _) => Some(described_deployment(keys, node).map_err(Obstacle::from)),
     }
 }
 
@@ -205,19 +237,15 @@ fn without_glance_layout(mut spec: v1::DeploymentSpec) -> v1::DeploymentSpec {
 }
 
 /// Whether the power was ever read. Ironic only checks the keys of a new node.
-fn power(node: &Node, expects_ironic: bool) -> Result<(), String> {
+fn power(node: &Node, expects_ironic: bool) -> Result<(), Obstacle> {
     if node.power.state.is_some() {
         return Ok(());
     }
     if let Some(error) = &node.last_error {
-        return Err(error.clone());
+        return Err(Obstacle::LastError(error.clone()));
     }
-    check_address(&node.spec).map_err(|error| error.to_string())?;
-    if expects_ironic {
-        Ok(())
-    } else {
-        Err("its power has not been seen yet; `manage` reads it".to_owned())
-    }
+    check_address(&node.spec)?;
+    if expects_ironic { Ok(()) } else { Err(Obstacle::PowerUnknown) }
 }
 
 /// Parses the BMC's keys as a conductor does.

@@ -109,7 +109,7 @@ impl Auth {
                 let missing = "is required with rest_auth_strategy `http_basic`; `htpasswd -nB USER` makes its lines";
                 let file = file.as_deref().ok_or_else(|| wrong("rest_htpasswd_file", missing))?;
                 let opened = Passwords::open(file).map(Self::Basic);
-                opened.map_err(|reason| wrong("rest_htpasswd_file", &reason))
+                opened.map_err(|reason| wrong("rest_htpasswd_file", &reason.to_string()))
             }
             AuthStrategy::Token if is_secure => Ok(Self::Guarded),
             AuthStrategy::Token => Err(wrong(
@@ -120,7 +120,7 @@ impl Auth {
                 let missing = "is required with rest_auth_strategy `keystone`: it holds Keystone's URL and this service's credentials";
                 let config = keystone.as_ref().ok_or_else(|| wrong("rest_keystone", missing))?;
                 let keystone = Keystone::try_new(config).map(|it| Self::Keystone(Box::new(it)));
-                keystone.map_err(|reason| wrong("rest_keystone", &reason))
+                keystone.map_err(|reason| wrong("rest_keystone", &reason.to_string()))
             }
         }
     }

@@ -1,6 +1,7 @@
 //! User names and passwords in an Apache htpasswd file, as Ironic's `http_basic` has them.
 
 use std::collections::HashMap;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -20,6 +21,17 @@ const CACHED_MAX: usize = 1024;
 /// A digest of a verified password and its htpasswd entry.
 type Proof = [u8; 32];
 
+/// An unusable password file. The text follows its path.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FileError {
+    #[error("cannot be read: {error}")]
+    Read { error: io::Error },
+    #[error("has no user with a bcrypt hash in line {number}; `htpasswd -nB USER` makes one")]
+    Line { number: usize },
+    #[error("holds no user")]
+    Empty,
+}
+
 /// An htpasswd file.
 #[derive(Debug)]
 pub(super) struct Passwords {
@@ -33,9 +45,8 @@ pub(super) struct Passwords {
 impl Passwords {
     /// # Errors
     /// If the file is unreadable or invalid.
-    pub(super) fn open(file: &Path) -> Result<Self, String> {
-        let text = bessemer_runtime::text::read(file)
-            .map_err(|error| format!("cannot be read: {error}"))?;
+    pub(super) fn open(file: &Path) -> Result<Self, FileError> {
+        let text = bessemer_runtime::text::read(file).map_err(|error| FileError::Read { error })?;
         check_file(&text)?;
         Ok(Self {
             file: file.to_owned(),
@@ -107,20 +118,17 @@ impl Passwords {
 }
 
 /// Checks that every line has a user and a bcrypt hash, as Ironic requires.
-fn check_file(text: &str) -> Result<(), String> {
+fn check_file(text: &str) -> Result<(), FileError> {
     let lines = bessemer_runtime::text::entries(text);
     let mut users = 0;
     for (number, line) in lines {
         users += 1;
         let hash = line.split_once(':').map(|(_, hash)| hash.trim());
         if !hash.is_some_and(|it| it.len() == 60 && it.starts_with("$2")) {
-            return Err(format!(
-                "has no user with a bcrypt hash in line {}; `htpasswd -nB USER` makes one",
-                number
-            ));
+            return Err(FileError::Line { number });
         }
     }
-    if users == 0 { Err("holds no user".to_owned()) } else { Ok(()) }
+    if users == 0 { Err(FileError::Empty) } else { Ok(()) }
 }
 
 /// User and password of `Basic …`.

@@ -16,6 +16,18 @@ use crate::retry;
 
 const SHOW_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// A change of the indicator, a medium or a boot setting that has failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RequestError {
+    #[error("could not {change}: {cause}")]
+    Refused { change: ManagementChange, cause: String },
+    #[error(
+        "the BMC accepted the request to {change}, but does not show the change; some apply it \
+         only at the next start"
+    )]
+    NotShown { change: ManagementChange },
+}
+
 /// Retries the change until it succeeds or expires. Tries at least once, even after the deadline.
 ///
 /// # Errors
@@ -25,17 +37,18 @@ pub(crate) async fn carry_out(
     node: NodeId,
     epoch: Epoch,
     request: &ManagementRequest,
-) -> Result<(), String> {
+) -> Result<(), RequestError> {
     // The next request waits for this one, so a replaced one ends early.
     let is_pending = || gate.has(node, |it| it.management.requests.contains(request));
     let deadline = gate.cluster.deadline(request.since, request.until);
     let mut backoff = retry::backoff();
     while let Err(error) = order(gate, node, epoch, &request.change).await {
-        let last_error = format!("could not {}: {}", request.change, masked(&chain(&error)));
+        let last_error =
+            RequestError::Refused { change: request.change.clone(), cause: masked(&chain(&error)) };
         if !error.is_retryable() || std::time::Instant::now() >= deadline {
             return Err(last_error);
         }
-        tracing::warn!(node.id = %node, error = last_error, "trying again");
+        tracing::warn!(node.id = %node, error = %last_error, "trying again");
         backoff.wait().await;
         if !is_pending() {
             error.await_late_change().await;
@@ -45,11 +58,7 @@ pub(crate) async fn carry_out(
     let deadline = Instant::now() + SHOW_TIMEOUT;
     while !is_shown(gate, node, epoch, &request.change).await.unwrap_or(false) {
         if Instant::now() >= deadline || !is_pending() {
-            return Err(format!(
-                "the BMC accepted the request to {}, but does not show the change; some apply it \
-                 only at the next start",
-                request.change
-            ));
+            return Err(RequestError::NotShown { change: request.change.clone() });
         }
         backoff.wait().await;
     }

@@ -89,7 +89,7 @@ impl ObservedNodes {
             result.node_id = node.id.to_string();
             match rejected_logins.guard(&node, read).await {
                 Ok(found) => result.operations = found.into_iter().map(operation).collect(),
-                Err(error) => result.error = error,
+                Err(error) => result.error = error.to_string(),
             }
             result
         };

@@ -23,6 +23,18 @@ use crate::retry;
 /// How long a BMC may report a machine as off after it was powered on.
 const BMC_LAG: Duration = Duration::from_secs(5);
 
+/// A power request that has failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PowerError {
+    #[error("power {target} was given up: {last_error}")]
+    GivenUp { target: PowerTarget, last_error: String },
+    #[error(
+        "the NMI may have been sent: its conductor stopped before it recorded the result; check \
+         whether the machine writes a crash dump before you ask for another one"
+    )]
+    NmiUncertain,
+}
+
 pub(crate) struct PowerControl {
     pub(crate) gate: Gate,
     pub(crate) agents: Arc<dyn Agents>,
@@ -46,7 +58,7 @@ pub(crate) async fn set(
     target: PowerTarget,
     boot_device: Option<BootOnce>,
     until: Timestamp,
-) -> Result<PowerState, String> {
+) -> Result<PowerState, PowerError> {
     let is_left_running = target == PowerTarget::Off
         && control
             .gate
@@ -87,7 +99,7 @@ pub(crate) async fn set(
         }
         is_due = !is_late();
     }
-    Err(format!("power {target} was given up: {last_error}"))
+    Err(PowerError::GivenUp { target, last_error })
 }
 
 /// Sends an NMI at most once, and records the attempt first. It may have arrived although the
@@ -98,18 +110,19 @@ pub(crate) async fn inject_nmi(
     epoch: Epoch,
     requested_at: Timestamp,
     until: Timestamp,
-) -> Result<PowerState, String> {
+) -> Result<PowerState, PowerError> {
     let (is_begun, level) = {
         let state = control.gate.cluster.replica.state();
         let request = state.node(node).and_then(|node| node.power.request.as_ref());
         (request.is_some_and(|request| request.is_begun), state.feature_level())
     };
     if is_begun {
-        return Err("the NMI may have been sent: its conductor stopped before it recorded the result; check whether the machine \
-                    writes a crash dump before you ask for another one"
-            .to_owned());
+        return Err(PowerError::NmiUncertain);
     }
-    let given_up = |last_error: &str| format!("power nmi was given up: {last_error}");
+    let given_up = |last_error: &str| PowerError::GivenUp {
+        target: PowerTarget::Nmi,
+        last_error: last_error.to_owned(),
+    };
     let deadline = deadline(control, node, until);
     let is_late = || std::time::Instant::now() >= deadline;
     let begin = CommandBody::BeginPower { node, epoch: epoch.0, requested_at };
@@ -206,7 +219,7 @@ async fn change_power(
         && ![PowerTarget::On, PowerTarget::Nmi].contains(&target)
         && let Err(error) = stop::eject(&bmc, medium).await
     {
-        tracing::warn!(node.id = %node, error, "the deploy ISO may still be attached");
+        tracing::warn!(node.id = %node, %error, "the deploy ISO may still be attached");
     }
     if target == PowerTarget::Reboot && !is_pending(control, node, until) {
         return Ok(PowerState::Off);

@@ -16,6 +16,8 @@ use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::site::settings::DAMP_FLAPPING;
 use bessemer_domain::process::flapping::Flaps;
 use bessemer_domain::process::power_sync::PowerSyncSchedule;
+use bessemer_hardware::HardwareError;
+use bessemer_runtime::chain;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -31,6 +33,15 @@ const LOOK_REQUESTS: u32 = 5;
 
 /// A round that overruns by more than this logs a warning.
 const LAG_MAX: Duration = Duration::from_secs(5);
+
+/// A power state that cannot be read.
+#[derive(Debug, thiserror::Error)]
+enum PollError {
+    #[error("its power cannot be read: {}", chain(&**.0))]
+    Bmc(Arc<HardwareError>),
+    #[error("its power cannot be read: the BMC has not answered within {} s", .0.as_secs())]
+    Silent(Duration),
+}
 
 /// State that all polls share.
 struct Watch {
@@ -139,7 +150,7 @@ impl Watch {
         let node = cluster.replica.state().node(id).filter(|_| cluster.has_lease()).cloned();
         let Some(node) = node else { return };
         let is_observed = cluster.replica.look(|it| it.is_observe_only(&node.spec));
-        let mut seen = power_of(self, &node).await;
+        let mut seen = power_of(self, &node).await.map_err(|it| it.to_string());
         if is_observed || (seen.is_ok() && !is_power_change(&node, &seen)) {
             self.was_controlled().insert(id, !is_observed);
         }
@@ -206,15 +217,10 @@ impl Watch {
     }
 }
 
-async fn power_of(watch: &Watch, node: &Node) -> Result<PowerState, String> {
+async fn power_of(watch: &Watch, node: &Node) -> Result<PowerState, PollError> {
     let bmc = watch.gate.bmc(node.id, Epoch(node.epoch()));
     let limit = bmc.as_ref().map_or(Duration::MAX, |bmc| bmc.request_timeout() * LOOK_REQUESTS);
     let look = watch.rejected_logins.guard(node, async { bmc?.is_on().await });
-    let error = match timeout(limit, look).await {
-        Ok(Ok(true)) => return Ok(PowerState::On),
-        Ok(Ok(false)) => return Ok(PowerState::Off),
-        Ok(Err(error)) => error,
-        Err(_) => format!("the BMC has not answered within {} s", limit.as_secs()),
-    };
-    Err(format!("its power cannot be read: {error}"))
+    let is_on = timeout(limit, look).await.map_err(|_| PollError::Silent(limit))?;
+    Ok(if is_on.map_err(PollError::Bmc)? { PowerState::On } else { PowerState::Off })
 }

@@ -2,19 +2,18 @@
 //! account.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
 use bessemer_hardware::HardwareError;
-use bessemer_runtime::chain;
 
 /// After this time the login is tried again, since it may have been repaired in the BMC.
 const RETRY_AFTER: Duration = Duration::from_secs(3600);
 
 /// The node's version, the time, and the error.
-type Rejection = (u64, Instant, String);
+type Rejection = (u64, Instant, Arc<HardwareError>);
 
 /// The nodes whose login was rejected.
 #[derive(Debug, Default)]
@@ -27,21 +26,20 @@ impl RejectedLogins {
         &self,
         node: &Node,
         poll: impl Future<Output = Result<T, HardwareError>>,
-    ) -> Result<T, String> {
+    ) -> Result<T, Arc<HardwareError>> {
         if let Some((_, _, error)) = self
             .lock()
             .get(&node.id)
             .filter(|(version, at, _)| *version == node.version && at.elapsed() < RETRY_AFTER)
         {
-            return Err(error.clone());
+            return Err(Arc::clone(error));
         }
-        poll.await.map_err(|error| {
+        poll.await.map_err(Arc::new).inspect_err(|error| {
             if error.is_login_rejected() {
                 let mut rejections = self.lock();
                 rejections.retain(|_, (_, at, _)| at.elapsed() < RETRY_AFTER);
-                rejections.insert(node.id, (node.version, Instant::now(), chain(&error)));
+                rejections.insert(node.id, (node.version, Instant::now(), Arc::clone(error)));
             }
-            chain(&error)
         })
     }
 

@@ -31,6 +31,17 @@ use crate::network::{Call, NetworkError, Services};
 /// The arguments of `create_subscription`.
 const PROPERTIES: [&str; 5] = ["Destination", "Context", "Protocol", "EventTypes", "HttpHeaders"];
 
+/// An invalid call of a vendor method.
+#[derive(Debug, thiserror::Error)]
+enum MethodError {
+    #[error("`{key}` is required, as text")]
+    Missing { key: String },
+    #[error("`{key}` is not one of {}", PROPERTIES.join(", "))]
+    UnknownArgument { key: String },
+    #[error("there is no such method")]
+    Unknown,
+}
+
 pub(crate) struct BmcRequests {
     pub(crate) gate: Gate,
     pub(crate) readings: Arc<sensors::Readings>,
@@ -103,7 +114,8 @@ impl ConductorBmcService for BmcRequests {
                 && value != ""
                 && value.as_array().is_none_or(|items| !items.is_empty())
         });
-        let operation = operation(&request.method, &arguments).map_err(Status::invalid_argument)?;
+        let operation = operation(&request.method, &arguments)
+            .map_err(|it| Status::invalid_argument(it.to_string()))?;
         let call =
             async { self.gate.bmc(node.id, Epoch(node.epoch()))?.subscriptions(operation).await };
         match in_time(limit, "the BMC", bmc_unavailable, call).await? {
@@ -169,12 +181,12 @@ fn bmc_unavailable(message: String) -> Status {
     Status::with_error_details(Code::Unavailable, message, details)
 }
 
-fn operation<'a>(method: &str, arguments: &'a JsonMap) -> Result<Subscriptions<'a>, String> {
+fn operation<'a>(method: &str, arguments: &'a JsonMap) -> Result<Subscriptions<'a>, MethodError> {
     let text = |key: &str| {
         arguments
             .get(key)
             .and_then(Value::as_str)
-            .ok_or_else(|| format!("`{key}` is required, as text"))
+            .ok_or_else(|| MethodError::Missing { key: key.to_string() })
     };
     match method {
         "get_all_subscriptions" => Ok(Subscriptions::List),
@@ -182,10 +194,10 @@ fn operation<'a>(method: &str, arguments: &'a JsonMap) -> Result<Subscriptions<'
         "delete_subscription" => text("id").map(Subscriptions::Delete),
         "create_subscription" => {
             match arguments.keys().find(|key| !PROPERTIES.contains(&key.as_str())) {
-                Some(key) => Err(format!("`{key}` is not one of {}", PROPERTIES.join(", "))),
+                Some(key) => Err(MethodError::UnknownArgument { key: key.to_string() }),
                 None => text("Destination").map(|_| Subscriptions::Create(arguments)),
             }
         }
-        _ => Err("there is no such method".to_owned()),
+        _ => Err(MethodError::Unknown),
     }
 }

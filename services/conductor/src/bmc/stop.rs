@@ -52,7 +52,7 @@ pub(crate) fn medium_to_eject(state: &State, node: &Node) -> Option<Medium> {
 }
 
 /// Ejects the deploy ISO of a node that boots from virtual media. The error is for a warning.
-pub(crate) async fn eject(bmc: &Bmc<'_>, medium: Medium) -> Result<(), String> {
+pub(crate) async fn eject(bmc: &Bmc<'_>, medium: Medium) -> Result<(), NotEjected> {
     if !bmc.node().is_some_and(|node| node.spec.boot_interface().is_virtual_media()) {
         return Ok(());
     }
@@ -62,7 +62,12 @@ pub(crate) async fn eject(bmc: &Bmc<'_>, medium: Medium) -> Result<(), String> {
         match bmc.eject_media(medium).await {
             Ok(()) => return Ok(()),
             Err(error) if error.is_retryable() && Instant::now() < deadline => backoff.wait().await,
-            Err(error) => return Err(format!("the virtual CD was not ejected: {}", chain(&error))),
+            Err(error) => return Err(NotEjected(error)),
         }
     }
 }
+
+/// A medium that is still inserted.
+#[derive(Debug, thiserror::Error)]
+#[error("the virtual CD was not ejected: {}", chain(.0))]
+pub(crate) struct NotEjected(BmcError);

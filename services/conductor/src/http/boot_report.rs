@@ -16,6 +16,7 @@ use bessemer_runtime::tls::Peer;
 use http::StatusCode;
 use serde_json::{Value, json};
 
+use super::drive_error::DriveError;
 use crate::cluster::Found;
 use crate::cluster::replica::Replica;
 use crate::cluster::{Cluster, Directory};
@@ -64,7 +65,7 @@ pub(super) fn url(base: &str, node: &Node, secrets: &UrlSecrets) -> Option<Strin
 }
 
 /// Adds the call to the vendor data of every version on the drive, after what is there.
-pub(crate) fn add_to(files: &mut Files, urls: &[String]) -> Result<(), String> {
+pub(crate) fn add_to(files: &mut Files, urls: &[String]) -> Result<(), DriveError> {
     // User data replaces keys of a vendor's cloud-config, but not its scripts.
     let script =
         include_str!("boot_report.sh").replace("@URLS@", &urls.join(" ").replace('\'', "%27"));
@@ -79,7 +80,7 @@ pub(crate) fn add_to(files: &mut Files, urls: &[String]) -> Result<(), String> {
     for path in paths {
         let given = files.get(&path).map(|bytes| serde_json::from_slice(bytes)).transpose();
         let (mut document, parts) = match given
-            .map_err(|error| format!("{path} of the config drive is not JSON: {error}"))?
+            .map_err(|error| DriveError::VendorData { path: path.to_string(), error })?
         {
             Some(Value::Object(mut document)) => {
                 let parts = document.remove("cloud-init");

@@ -22,6 +22,7 @@ use flate2::write::GzEncoder;
 use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 
+use super::drive_error::DriveError;
 use crate::cluster::Directory;
 use crate::cluster::Found;
 use crate::http::boot_report;
@@ -56,7 +57,7 @@ async fn serve(
             let (start, end) = (range.start as usize, range.end as usize);
             Bytes::from(iso).slice(start..end).into()
         }),
-        Err(message) => (StatusCode::INTERNAL_SERVER_ERROR, message).into_response(),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }
 }
 
@@ -64,7 +65,7 @@ fn find(
     Found { node, secrets, .. }: &Found,
     url: &str,
     name: &str,
-) -> Option<Result<Vec<u8>, String>> {
+) -> Option<Result<Vec<u8>, DriveError>> {
     let token = name.strip_suffix(".img").or_else(|| name.strip_suffix(".iso"))?;
     if token != secrets.token(node.served_deployment()?.id, Purpose::ConfigDrive) {
         return None;
@@ -77,27 +78,27 @@ fn find(
 pub(crate) fn config_drive_iso(
     node: &Node,
     report_urls: &[String],
-) -> Option<Result<Vec<u8>, String>> {
+) -> Option<Result<Vec<u8>, DriveError>> {
     let files = config_drive_files(node, report_urls)?;
-    Some(files.and_then(|files| build_volume(&files).map_err(|error| error.to_string())))
+    Some(files.and_then(|files| build_volume(&files).map_err(DriveError::Volume)))
 }
 
 /// The config drive in Ironic's format: gzip-compressed and base64-encoded.
 pub(crate) fn encoded_config_drive(
     node: &Node,
     report_urls: &[String],
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, DriveError> {
     let Some(iso) = config_drive_iso(node, report_urls).transpose()? else { return Ok(None) };
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     let zipped = encoder.write_all(&iso).and_then(|()| encoder.finish());
-    Ok(Some(BASE64.encode(zipped.map_err(|error| error.to_string())?)))
+    Ok(Some(BASE64.encode(zipped?)))
 }
 
 /// The files of that drive.
 pub(crate) fn config_drive_files(
     node: &Node,
     report_urls: &[String],
-) -> Option<Result<Files, String>> {
+) -> Option<Result<Files, DriveError>> {
     let deployment = node.deployment.as_ref()?;
     let files = files_of(&node.label(), deployment.id, deployment.spec.config_drive.as_ref()?);
     Some(files.and_then(|mut files| {
@@ -110,7 +111,7 @@ pub(crate) fn config_drive_files(
 
 /// A complete volume keeps its files as they are, unless its metadata lacks the `uuid` that
 /// cloud-init requires.
-fn files_of(label: &str, deployment: CommandId, drive: &ConfigDrive) -> Result<Files, String> {
+fn files_of(label: &str, deployment: CommandId, drive: &ConfigDrive) -> Result<Files, DriveError> {
     let mut given = Files::new();
     for file in &drive.files {
         let content: Arc<[u8]> = decode(&file.file_content)?.into();
@@ -130,9 +131,8 @@ fn files_of(label: &str, deployment: CommandId, drive: &ConfigDrive) -> Result<F
         });
         return Ok(documents.files().into_iter().chain(dated).chain(given.clone()).collect());
     };
-    let meta_data: JsonMap = serde_json::from_slice(meta_data).map_err(|error| {
-        format!("{META_DATA} of the config drive is not a JSON object: {error}")
-    })?;
+    let meta_data: JsonMap =
+        serde_json::from_slice(meta_data).map_err(|error| DriveError::MetaData { error })?;
     if !meta_data.contains_key("uuid") {
         let completed = Value::Object(with_identity(meta_data, label, deployment));
         given.insert(META_DATA.to_owned(), completed.to_string().into_bytes().into());
@@ -153,10 +153,8 @@ fn with_identity(mut meta_data: JsonMap, label: &str, deployment: CommandId) -> 
     meta_data
 }
 
-fn decode(text: &str) -> Result<Vec<u8>, String> {
-    BASE64
-        .decode(text)
-        .map_err(|error| format!("a file of the config drive is not base64: {error}"))
+fn decode(text: &str) -> Result<Vec<u8>, DriveError> {
+    BASE64.decode(text).map_err(|error| DriveError::Content { error })
 }
 
 #[cfg(test)]

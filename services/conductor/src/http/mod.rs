@@ -4,6 +4,7 @@ pub(crate) mod boot_media;
 pub(crate) mod boot_part;
 pub(crate) mod boot_report;
 pub(crate) mod config_drives;
+mod drive_error;
 pub(crate) mod kickstart;
 pub(crate) mod network_boot;
 pub(crate) mod origin;

@@ -9,6 +9,21 @@ use uuid::Uuid;
 use crate::config::Config;
 use crate::logs::LogsConfig;
 
+/// An unusable `[ironic_networking]` or `[neutron]`.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OptionsError {
+    #[error("[ironic_networking] needs username and password_file, or neither")]
+    SwitchLogin,
+    #[error("[neutron] needs auth_url, username and password_file, or none")]
+    NeutronLogin,
+    #[error("neutron.auth_url must be a URL such as https://HOST:5000")]
+    AuthUrl,
+    #[error("{table}.password_file: {cause}")]
+    Password { table: &'static str, cause: String },
+    #[error("{table}.{error}")]
+    Authority { table: &'static str, error: String },
+}
+
 /// Further keys of a conductor's file.
 #[derive(Debug, Clone, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
@@ -87,29 +102,31 @@ impl Options {
     }
 
     /// Checks that each login is complete, and that its files can be used.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), OptionsError> {
         let Self { ironic_networking: switches, neutron, .. } = self;
         if switches.username.is_some() != switches.password_file.is_some() {
-            return Err("[ironic_networking] needs username and password_file, or neither".into());
+            return Err(OptionsError::SwitchLogin);
         }
         let has_url = neutron.auth_url.is_some();
         if [neutron.username.is_some(), neutron.password_file.is_some()] != [has_url; 2] {
-            return Err("[neutron] needs auth_url, username and password_file, or none".into());
+            return Err(OptionsError::NeutronLogin);
         }
         if let Some(url) = &neutron.auth_url
             && !reqwest::Url::parse(url).is_ok_and(|it| ["http", "https"].contains(&it.scheme()))
         {
-            return Err("neutron.auth_url must be a URL such as https://HOST:5000".into());
+            return Err(OptionsError::AuthUrl);
         }
         for (table, password_file, ca_file) in [
             ("ironic_networking", &switches.password_file, &switches.ca_file),
             ("neutron", &neutron.password_file, &neutron.ca_file),
         ] {
             let password = password_file.as_deref().map(secret).transpose();
-            password
-                .map_err(|it| format!("{table}.password_file: {}", bessemer_runtime::chain(&it)))?;
+            password.map_err(|it| OptionsError::Password {
+                table,
+                cause: bessemer_runtime::chain(&it),
+            })?;
             let roots = ca_file.as_deref().map(super::endpoint::trusting).transpose();
-            roots.map_err(|error| format!("{table}.{error}"))?;
+            roots.map_err(|error| OptionsError::Authority { table, error: error.to_string() })?;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Authentication to NATS.
 
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use async_nats::ConnectOptions;
 use bessemer_domain::model::site::settings::without_login;
@@ -9,17 +10,35 @@ use reqwest::Url;
 
 use crate::config::NatsConfig;
 
+/// An unusable login in `[nats]`.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LoginError {
+    #[error("nats.credentials_file {path} cannot be read: {error}")]
+    Credentials { path: PathBuf, error: io::Error },
+    #[error("nats.username and nats.password_file must be set together")]
+    Incomplete,
+    #[error(
+        "[nats] has several logins; keep one of credentials_file, username, token_file, \
+         nkey_seed_file and the one in url"
+    )]
+    Several,
+    #[error("nats.{field}: {cause}")]
+    Read { field: String, cause: String },
+    #[error("nats.{field} {path} is not text")]
+    NotText { field: String, path: PathBuf },
+}
+
 /// The options for the configured login. Files are read for every connection, so they can be
 /// replaced.
 ///
 /// # Errors
 /// The field that is wrong, and why.
-pub(super) fn options(config: &NatsConfig) -> Result<ConnectOptions, String> {
+pub(super) fn options(config: &NatsConfig) -> Result<ConnectOptions, LoginError> {
     let options = select(config)?;
     let Some(path) = &config.credentials_file else { return Ok(options) };
-    options.credentials(&(secret("credentials_file", path)? + "\n")).map_err(|error| {
-        format!("nats.credentials_file {} cannot be read: {error}", path.display())
-    })
+    options
+        .credentials(&(secret("credentials_file", path)? + "\n"))
+        .map_err(|error| LoginError::Credentials { path: path.to_path_buf(), error })
 }
 
 /// Checks the settings at the start. A credentials file with invalid contents stops only the
@@ -27,12 +46,12 @@ pub(super) fn options(config: &NatsConfig) -> Result<ConnectOptions, String> {
 ///
 /// # Errors
 /// The field that is wrong, and why.
-pub(crate) fn check(config: &NatsConfig) -> Result<(), String> {
+pub(crate) fn check(config: &NatsConfig) -> Result<(), LoginError> {
     select(config).map(drop)
 }
 
 /// The options for the one configured login, without the contents of a credentials file.
-fn select(config: &NatsConfig) -> Result<ConnectOptions, String> {
+fn select(config: &NatsConfig) -> Result<ConnectOptions, LoginError> {
     let mut logins = Vec::new();
     if config.credentials_file.is_some() {
         logins.push(ConnectOptions::new());
@@ -44,7 +63,7 @@ fn select(config: &NatsConfig) -> Result<ConnectOptions, String> {
         )),
         (None, None) => {}
         (Some(_), None) | (None, Some(_)) => {
-            return Err("nats.username and nats.password_file must be set together".to_owned());
+            return Err(LoginError::Incomplete);
         }
     }
     if let Some(path) = &config.token_file {
@@ -55,15 +74,18 @@ fn select(config: &NatsConfig) -> Result<ConnectOptions, String> {
     }
     logins.extend(config.url.split(',').find_map(in_url));
     if logins.len() > 1 {
-        return Err("[nats] has several logins; keep one of credentials_file, username, token_file, nkey_seed_file and the one in url".to_owned());
+        return Err(LoginError::Several);
     }
     Ok(logins.pop().unwrap_or_default())
 }
 
-fn secret(field: &str, path: &Path) -> Result<String, String> {
-    let secret = bessemer_runtime::config::secret(path)
-        .map_err(|error| format!("nats.{field}: {}", bessemer_runtime::chain(&error)))?;
-    String::from_utf8(secret).map_err(|_| format!("nats.{field} {} is not text", path.display()))
+fn secret(field: &str, path: &Path) -> Result<String, LoginError> {
+    let secret = bessemer_runtime::config::secret(path).map_err(|error| LoginError::Read {
+        field: field.to_string(),
+        cause: bessemer_runtime::chain(&error),
+    })?;
+    String::from_utf8(secret)
+        .map_err(|_| LoginError::NotText { field: field.to_string(), path: path.to_path_buf() })
 }
 
 /// `nats://user:password@host` or `nats://token@host`, which the client library ignores.

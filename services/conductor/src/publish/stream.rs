@@ -97,7 +97,7 @@ pub(super) enum PublishError {
     },
     /// The login cannot be read.
     #[error("{0}")]
-    Login(String),
+    Login(login::LoginError),
     /// A request to the server failed.
     #[error("cannot {action}")]
     Server {

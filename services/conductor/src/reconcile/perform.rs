@@ -49,6 +49,7 @@ pub(super) async fn perform(workers: &Workers, node: NodeId, effect: Effect) {
                 power::set(&workers.power, node, Epoch(epoch), target, boot_device, until).await
             };
             let requested_at = Some(requested_at);
+            let result = result.map_err(|it| it.to_string());
             tell(cluster, node, CommandBody::ReportPower { node, epoch, requested_at, result })
                 .await;
         }
@@ -65,6 +66,7 @@ pub(super) async fn perform(workers: &Workers, node: NodeId, effect: Effect) {
                 .await
                 .err();
             let request = Box::new(request);
+            let failure = failure.map(|it| it.to_string());
             tell(cluster, node, CommandBody::ReportManagement { node, epoch, request, failure })
                 .await;
         }

@@ -102,7 +102,7 @@ struct Parts {
 
 impl Parts {
     async fn new(config: &Config, options: &Options) -> Result<Self, StartError> {
-        options.check().map_err(StartError::Setting)?;
+        options.check().map_err(|it| StartError::Setting(it.to_string()))?;
         let transport = listeners::transport(config)?;
         listeners::check_advertised(config, &transport)?;
         let ramdisk = match config.http.as_ref().and_then(|http| http.ramdisk_dir.clone()) {
@@ -112,12 +112,17 @@ impl Parts {
                 Some(
                     DeployRamdisk::open(dir, urls, transport.clone())
                         .await
-                        .map_err(StartError::Ramdisk)?,
+                        .map_err(|it| StartError::Ramdisk(it.to_string()))?,
                 )
             }
             None => None,
         };
-        config.nats.as_ref().map(publish::login::check).transpose().map_err(StartError::Setting)?;
+        config
+            .nats
+            .as_ref()
+            .map(publish::login::check)
+            .transpose()
+            .map_err(|it| StartError::Setting(it.to_string()))?;
         let address = |field| move |source| StartError::Address { field, source };
         let key = config.signed_urls.as_ref().map(permit_key).transpose()?;
         Ok(Self {

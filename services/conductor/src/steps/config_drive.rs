@@ -22,7 +22,7 @@ pub(super) async fn write(
     let Some(iso) = config_drive_iso(&node, &urls(context, &node)) else {
         return Ok(StepResult::Done);
     };
-    let iso = iso.map_err(|message| Failure::new(Reason::ConfigDrive, message))?;
+    let iso = iso.map_err(|message| Failure::new(Reason::ConfigDrive, message.to_string()))?;
     let task = WriteConfigDriveTask {
         iso,
         root_device: deployment.spec.root_device.into_iter().collect(),
@@ -46,14 +46,14 @@ pub(super) async fn write(
 /// The size of the deployment's config drive, or 0.
 pub(super) fn size_bytes(context: &Context, node: &Node) -> Result<u64, Failure> {
     let iso = config_drive_iso(node, &urls(context, node)).transpose();
-    let iso = iso.map_err(|message| Failure::new(Reason::ConfigDrive, message))?;
+    let iso = iso.map_err(|message| Failure::new(Reason::ConfigDrive, message.to_string()))?;
     Ok(iso.map_or(0, |iso| iso.len() as u64))
 }
 
 /// The deployment's config drive in Ironic's form, if it has one.
 pub(super) fn encoded(context: &Context, node: &Node) -> Result<Option<String>, Failure> {
     encoded_config_drive(node, &urls(context, node))
-        .map_err(|message| Failure::new(Reason::ConfigDrive, message))
+        .map_err(|message| Failure::new(Reason::ConfigDrive, message.to_string()))
 }
 
 fn urls(context: &Context, node: &Node) -> Vec<String> {

@@ -62,7 +62,7 @@ pub(super) async fn stop_machine(context: &Context, job: &Job) -> Result<(), Fai
 pub(super) async fn eject(context: &Context, job: &Job) -> Result<(), Failure> {
     match Box::pin(stop::eject(&bmc(context, job)?, Medium::Own)).await {
         Ok(()) => Ok(()),
-        Err(cause) => read_back::not_verified(context, job, &cause).await,
+        Err(cause) => read_back::not_verified(context, job, &cause.to_string()).await,
     }
 }
 

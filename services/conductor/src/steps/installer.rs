@@ -45,7 +45,7 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
         template = kickstart::with_source(&template, &source);
     }
     let invalid = |reason: String| Failure::new(Reason::KickstartInvalid, reason);
-    kickstart::installer(&installation, node.id, base).map_err(invalid)?;
+    kickstart::installer(&installation, node.id, base).map_err(|it| invalid(it.to_string()))?;
     let text = context
         .programs
         .try_kickstart(&node, &template, base)

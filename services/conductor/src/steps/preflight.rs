@@ -105,7 +105,7 @@ async fn check_own_ramdisk(context: &Context, job: &Job, node: &Node) -> Result<
     let files = Part::of_agent(node);
     match &context.settings.http_url {
         Some(url) => network_boot::check_own_ramdisk(node, url)
-            .map_err(|it| Failure::new(Reason::NoDeployRamdisk, it))?,
+            .map_err(|it| Failure::new(Reason::NoDeployRamdisk, it.to_string()))?,
         None if files.is_empty() => {}
         None => return Err(ramdisk::not_served(context, "deploy ramdisks by file://")),
     }

@@ -11,6 +11,7 @@ use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
 use crate::http::kickstart;
+use crate::http::kickstart::KickstartError;
 
 pub(crate) type OnLine<'a> = &'a mut (dyn FnMut(&[u8]) + Send);
 
@@ -34,7 +35,7 @@ pub(crate) trait Programs: Send + Sync {
         node: &Node,
         template: &str,
         base_url: &str,
-    ) -> Result<String, String>;
+    ) -> Result<String, KickstartError>;
 }
 
 pub(crate) struct HostPrograms;
@@ -58,7 +59,7 @@ impl Programs for HostPrograms {
         node: &Node,
         template: &str,
         base_url: &str,
-    ) -> Result<String, String> {
+    ) -> Result<String, KickstartError> {
         kickstart::render(node, template, base_url, &[], "0000").await
     }
 }

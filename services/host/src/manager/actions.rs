@@ -30,7 +30,8 @@ impl Manager {
         let path = self.dirs.file(file);
         let draft = Draft::of(&path, new, Access::Public).map_err(Error::file("write", &path))?;
         self.checks.config(service, &draft.path).await.map_err(|reason| {
-            let reason = reason.replace(&*draft.path.to_string_lossy(), &path.to_string_lossy());
+            let reason =
+                reason.to_string().replace(&*draft.path.to_string_lossy(), &path.to_string_lossy());
             Error::NotUpdated { file, reason }
         })?;
         // The operator may have saved it during the check. The next plan starts from that text.

@@ -51,7 +51,12 @@ pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
         present.sort();
         let mut damaged = None;
         if let Some(newest) = present.last().filter(|it| verified != Some(it.written_at)) {
-            match manager.checks.backup(&directory.join(&newest.name)).await {
+            match manager
+                .checks
+                .backup(&directory.join(&newest.name))
+                .await
+                .map_err(|it| it.to_string())
+            {
                 Ok(()) => verified = Some(newest.written_at),
                 Err(reason) => damaged = present.pop().map(|it| (directory.join(it.name), reason)),
             }
@@ -139,7 +144,7 @@ async fn back_up(
     created.map_err(Error::file("create", directory))?;
     // One name, so that crashes leave no more than one such file.
     let draft = receive(manager, view, &directory.join(format!(".{}.tmp", view.own.id))).await?;
-    manager.checks.backup(&draft.path).await.map_err(Error::Backup)?;
+    manager.checks.backup(&draft.path).await.map_err(|it| Error::Backup(it.to_string()))?;
     // Only now is it certain that the check itself works.
     if let Some((path, reason)) = damaged {
         tracing::warn!(reason, "replacing a damaged backup");

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 
 use super::Manager;
 use crate::certificates::{self, Renew};
+use crate::checks::CheckError;
 use crate::files::{Service, Snapshot, secrets};
 use crate::plan::View;
 use crate::{Error, plan};
@@ -67,21 +68,21 @@ impl Manager {
     }
 
     /// A valid file can still be that of another cluster or member.
-    fn check_identity(&self, service: Service) -> Result<(), String> {
+    fn check_identity(&self, service: Service) -> Result<(), CheckError> {
         let Some(View { own, .. }) = self.view() else { return Ok(()) };
-        let config = self.dirs.config(service).map_err(|error| error.to_string())?;
+        let config = self.dirs.config(service).map_err(|it| CheckError::Refused(it.into()))?;
         if let Some(id) = own.cluster_id.filter(|id| config.cluster_id.is_some_and(|it| it != *id))
         {
-            return Err(format!("cluster_id is not that of this site, {id}"));
+            return Err(CheckError::OtherCluster { id: id.to_string() });
         }
         if service != Service::Member {
             return Ok(());
         }
         if config.member_id != own.id {
-            return Err(format!("member_id is not that of this host, {}", own.id));
+            return Err(CheckError::OtherMember { id: own.id });
         }
         let Some(dir) = config.data_dir.filter(|it| it.is_absolute()) else { return Ok(()) };
-        lost_data(&dir).map_or(Ok(()), |it| Err(format!("data_dir {} {it}", dir.display())))
+        lost_data(&dir).map_or(Ok(()), |finding| Err(CheckError::DataLost { dir, finding }))
     }
 
     pub(super) fn report_keys(&self, files: &Snapshot) {

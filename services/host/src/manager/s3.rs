@@ -127,7 +127,7 @@ impl Upload {
         let (bucket, key) = self.bucket_and_key()?;
         let path = directory.join(&self.file);
         // A file that was damaged since must not replace its good copy.
-        manager.checks.backup(&path).await.map_err(Error::Backup)?;
+        manager.checks.backup(&path).await.map_err(|it| Error::Backup(it.to_string()))?;
         let (size, md5, file) = measure(&path).await.map_err(Error::file("read", &path))?;
         let client = bessemer_runtime::http_client()
             .redirect(reqwest::redirect::Policy::none())

@@ -17,7 +17,7 @@ use bessemer_image::disk::{Disk, DiskError};
 use bessemer_image::format::{self, DiskFormat, PROBE_BYTES};
 use bessemer_image::pack::RawSource;
 
-use super::confine::{bound_cpu_time, confine};
+use super::confine::{DecoderError, bound_cpu_time, confine};
 use super::growing::GrowingFile;
 use super::job::{self, DecoderMessage, Failure, Growth, Job};
 use super::repair::{Pack, Repaired};
@@ -46,18 +46,14 @@ pub fn decode() -> ExitCode {
     }
 }
 
-fn run() -> Result<(), String> {
+fn run() -> Result<(), DecoderError> {
     let socket = std::io::stdout().as_fd().try_clone_to_owned();
-    let socket = UnixStream::from(
-        socket.map_err(|error| format!("cannot open the socket to the cache: {error}"))?,
-    );
-    let from_cache = socket
-        .try_clone()
-        .map_err(|error| format!("cannot open the socket to the cache: {error}"))?;
+    let socket = UnixStream::from(socket.map_err(|error| DecoderError::Socket { error })?);
+    let from_cache = socket.try_clone().map_err(|error| DecoderError::Socket { error })?;
     let mut from_cache = BufReader::new(from_cache);
     let parent = ParentChannel { socket, reported_at: Mutex::new(Instant::now()) };
-    let job: Job = job::receive(&mut from_cache)
-        .map_err(|error| format!("cannot receive the job: {error}"))?;
+    let job: Job =
+        job::receive(&mut from_cache).map_err(|error| DecoderError::Receive { error })?;
     let said = match Decoding::open(&job, &parent) {
         Ok(decoding) => {
             let unconfined = confine(&job)?;
@@ -87,8 +83,8 @@ pub(super) struct ParentChannel {
 }
 
 impl ParentChannel {
-    fn report(&self, said: &DecoderMessage) -> Result<(), String> {
-        job::send(&self.socket, said).map_err(|error| format!("cannot send to the cache: {error}"))
+    fn report(&self, said: &DecoderMessage) -> Result<(), DecoderError> {
+        job::send(&self.socket, said).map_err(|error| DecoderError::Send { error })
     }
 
     /// Reports progress, rate-limited.

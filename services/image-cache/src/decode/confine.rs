@@ -5,6 +5,7 @@
 //! inspect other processes.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use seccompiler::{
@@ -83,9 +84,22 @@ const ALLOWED: &[i64] = &[
     libc::SYS_getrandom,
 ];
 
+/// A failure of the decoder process itself, which it cannot report to the cache.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DecoderError {
+    #[error("cannot limit {what}: {error}")]
+    Limit { what: &'static str, error: rustix::io::Errno },
+    #[error("cannot open the socket to the cache: {error}")]
+    Socket { error: io::Error },
+    #[error("cannot receive the job: {error}")]
+    Receive { error: io::Error },
+    #[error("cannot send to the cache: {error}")]
+    Send { error: io::Error },
+}
+
 /// Applies the resource limits, then the seccomp filter. Returns the reason if the filter is
 /// unavailable.
-pub(super) fn confine(job: &Job) -> Result<Option<String>, String> {
+pub(super) fn confine(job: &Job) -> Result<Option<String>, DecoderError> {
     let image_bytes = job.max_image_bytes;
     let workers = job.workers.get() as u64;
     // Frames of incompressible data are slightly longer than their chunks.
@@ -97,15 +111,15 @@ pub(super) fn confine(job: &Job) -> Result<Option<String>, String> {
         ("file size", Resource::Fsize, file_bytes),
         ("open files", Resource::Nofile, OPEN_FILES),
     ] {
-        limit(resource, most).map_err(|error| format!("cannot limit {what}: {error}"))?;
+        limit(resource, most).map_err(|error| DecoderError::Limit { what, error })?;
     }
     Ok(forbid().err().map(|error| format!("seccomp: {error}")))
 }
 
 /// Bounds processor time to what an image of that size needs.
-pub(super) fn bound_cpu_time(image_bytes: u64) -> Result<(), String> {
+pub(super) fn bound_cpu_time(image_bytes: u64) -> Result<(), DecoderError> {
     limit(Resource::Cpu, cpu_seconds(image_bytes))
-        .map_err(|error| format!("cannot limit processor time: {error}"))
+        .map_err(|error| DecoderError::Limit { what: "processor time", error })
 }
 
 fn cpu_seconds(image_bytes: u64) -> u64 {

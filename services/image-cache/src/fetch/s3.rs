@@ -11,6 +11,22 @@ use url::Url;
 /// The lifetime of a signed URL. Each request is signed separately.
 const VALID_FOR: Duration = Duration::from_secs(900);
 
+/// An unusable login in `[s3]`.
+#[derive(Debug, thiserror::Error)]
+enum LoginError {
+    #[error("s3.{field}: {error}")]
+    Read { field: String, error: bessemer_runtime::config::ConfigError },
+    #[error("s3.{field} `{path}` is not text")]
+    NotText { field: String, path: PathBuf },
+    #[error("s3.access_key_id and s3.access_key_id_file are both set; keep one")]
+    TwoIds,
+    #[error(
+        "s3.access_key_id and s3.secret_access_key_file go together, and s3.session_token_file \
+         needs both"
+    )]
+    Incomplete,
+}
+
 /// Access to an object store; `s3://` sources are refused if unset.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -47,7 +63,7 @@ impl Store {
     /// Validates the credentials and the endpoint.
     pub(super) fn new(config: &S3Config) -> io::Result<Self> {
         let invalid = |message: String| io::Error::new(io::ErrorKind::InvalidInput, message);
-        credentials(config).map_err(invalid)?;
+        credentials(config).map_err(|it| invalid(it.to_string()))?;
         let unusable = |error: &dyn std::fmt::Display| {
             invalid(format!("s3.endpoint `{}` cannot be used: {error}", config.endpoint))
         };
@@ -69,7 +85,7 @@ impl Store {
         let key = object.path().strip_prefix('/')?;
         let key = percent_encoding::percent_decode_str(key).decode_utf8().ok()?;
         let credentials = credentials(&self.config)
-            .inspect_err(|error| tracing::warn!(error, "request to S3 not signed"));
+            .inspect_err(|error| tracing::warn!(%error, "request to S3 not signed"));
         let credentials = credentials.ok().flatten();
         let mut request = bucket.get_object(credentials.as_ref(), &key);
         if let Some(version) = object.query().and_then(|it| it.strip_prefix("versionId=")) {
@@ -91,25 +107,31 @@ pub(crate) fn parse_url(text: &str) -> Result<Url, url::ParseError> {
     Url::parse(&(object.replace('#', "%23").replace('?', "%3F") + version))
 }
 
-fn credentials(config: &S3Config) -> Result<Option<Credentials>, String> {
+fn credentials(config: &S3Config) -> Result<Option<Credentials>, LoginError> {
     let read = |field: &str, path: &Option<PathBuf>| {
         let Some(path) = path else { return Ok(None) };
         let secret = bessemer_runtime::config::secret(path)
-            .map_err(|error| format!("s3.{field}: {error}"))?;
+            .map_err(|error| LoginError::Read { field: field.to_string(), error })?;
         String::from_utf8(secret)
             .map(Some)
-            .map_err(|_| format!("s3.{field} `{}` is not text", path.display()))
+            .map_err(|_| LoginError::NotText { field: field.to_string(), path: path.to_path_buf() })
     };
     if config.access_key_id.is_some() && config.access_key_id_file.is_some() {
-        return Err("s3.access_key_id and s3.access_key_id_file are both set; keep one".to_owned());
+        return Err(LoginError::TwoIds);
     }
     let id = read("access_key_id_file", &config.access_key_id_file)?
         .or_else(|| config.access_key_id.clone());
-    match (id, read("secret_access_key_file", &config.secret_access_key_file)?, read("session_token_file", &config.session_token_file)?) {
-        (Some(id), Some(secret), Some(token)) => Ok(Some(Credentials::new_with_token(id, secret, token))),
+    match (
+        id,
+        read("secret_access_key_file", &config.secret_access_key_file)?,
+        read("session_token_file", &config.session_token_file)?,
+    ) {
+        (Some(id), Some(secret), Some(token)) => {
+            Ok(Some(Credentials::new_with_token(id, secret, token)))
+        }
         (Some(id), Some(secret), None) => Ok(Some(Credentials::new(id, secret))),
         (None, None, None) => Ok(None),
-        _ => Err("s3.access_key_id and s3.secret_access_key_file go together, and s3.session_token_file needs both".to_owned()),
+        _ => Err(LoginError::Incomplete),
     }
 }
 

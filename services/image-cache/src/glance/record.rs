@@ -4,6 +4,17 @@ use serde::Deserialize;
 
 use crate::request::ImageSpec;
 
+/// A Glance image that cannot be deployed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RecordError {
+    #[error("its status in Glance is `{status}`, not `active`")]
+    Inactive { status: String },
+    #[error("it is a kernel or ramdisk (disk_format `{format}`), not a disk image")]
+    NoDisk { format: String },
+    #[error("Glance has no checksum of it; give one in the request")]
+    NoChecksum,
+}
+
 /// The fields of `GET /v2/images/{id}` that matter here.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -43,15 +54,13 @@ impl Record {
     ///
     /// # Errors
     /// The reason why the image cannot be deployed.
-    pub(crate) fn complete(&self, spec: &mut ImageSpec) -> Result<(), String> {
+    pub(crate) fn complete(&self, spec: &mut ImageSpec) -> Result<(), RecordError> {
         if self.status != "active" {
-            return Err(format!("its status in Glance is `{}`, not `active`", self.status));
+            return Err(RecordError::Inactive { status: self.status.to_string() });
         }
         let format = match set(&self.disk_format).unwrap_or_default() {
             format @ ("aki" | "ari") => {
-                return Err(format!(
-                    "it is a kernel or ramdisk (disk_format `{format}`), not a disk image"
-                ));
+                return Err(RecordError::NoDisk { format: format.to_string() });
             }
             format @ ("raw" | "qcow2" | "vmdk" | "vhd" | "vhdx" | "vdi") => format,
             "iso" | "gpt" => "raw",
@@ -64,8 +73,7 @@ impl Record {
             self.image_type().clone_into(&mut spec.image_type);
         }
         if spec.checksum.is_empty() && spec.os_hash_value.is_empty() {
-            let (algorithm, value) =
-                self.digest().ok_or("Glance has no checksum of it; give one in the request")?;
+            let (algorithm, value) = self.digest().ok_or(RecordError::NoChecksum)?;
             (spec.os_hash_algo, spec.os_hash_value) = (algorithm.to_owned(), value.to_owned());
         }
         Ok(())
@@ -105,7 +113,7 @@ mod tests {
         serde_json::from_value(fields).unwrap()
     }
 
-    fn completed(fields: Value) -> Result<ImageSpec, String> {
+    fn completed(fields: Value) -> Result<ImageSpec, RecordError> {
         let mut spec = ImageSpec::default();
         record(fields).complete(&mut spec).map(|()| spec)
     }
@@ -132,6 +140,7 @@ mod tests {
         assert!(
             completed(json!({"os_hash_value": null, "checksum": null}))
                 .unwrap_err()
+                .to_string()
                 .contains("no checksum")
         );
 
@@ -142,8 +151,12 @@ mod tests {
 
     #[test]
     fn complete_rejects_inactive_images_and_kernels() {
-        assert!(completed(json!({"status": "queued"})).unwrap_err().contains("`queued`"));
-        assert!(completed(json!({"disk_format": "aki"})).unwrap_err().contains("kernel"));
+        assert!(
+            completed(json!({"status": "queued"})).unwrap_err().to_string().contains("`queued`")
+        );
+        assert!(
+            completed(json!({"disk_format": "aki"})).unwrap_err().to_string().contains("kernel")
+        );
     }
 
     #[test]

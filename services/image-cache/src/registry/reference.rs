@@ -12,6 +12,24 @@ const TAG_CHARACTERS_MAX: usize = 128;
 /// The tag of a reference without one.
 const TAG_DEFAULT: &str = "latest";
 
+/// A malformed reference.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReferenceError {
+    #[error("it names no repository after the host")]
+    NoRepository,
+    #[error("`{host}` is not a host")]
+    Host { host: String },
+    #[error(
+        "`{repository}` is not a repository name: lower-case letters, digits, and `.`, `_`, `-` \
+         between them"
+    )]
+    Repository { repository: String },
+    #[error("`{tag}` is not a tag")]
+    Tag { tag: String },
+    #[error(transparent)]
+    Digest(#[from] bessemer_image::oci::Refused),
+}
+
 /// An image in a registry.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Reference {
@@ -47,15 +65,15 @@ impl Reference {
     ///
     /// # Errors
     /// A description of the syntax error.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, ReferenceError> {
         let (name, digest) = match text.split_once('@') {
             Some((name, digest)) => {
-                let digest = parse_digest(digest).map_err(|error| error.to_string())?;
+                let digest = parse_digest(digest)?;
                 (name, Some(digest))
             }
             None => (text, None),
         };
-        let (host, path) = name.split_once('/').ok_or("it names no repository after the host")?;
+        let (host, path) = name.split_once('/').ok_or(ReferenceError::NoRepository)?;
         let (repository, tag) = match path.rsplit_once(':') {
             Some((repository, tag)) => (repository, Some(tag)),
             None => (path, None),
@@ -63,16 +81,14 @@ impl Reference {
         let is_host = Url::parse(&format!("https://{host}"))
             .is_ok_and(|url| url.path() == "/" && url.username().is_empty());
         if host.is_empty() || !is_host {
-            return Err(format!("`{host}` is not a host"));
+            return Err(ReferenceError::Host { host: host.to_string() });
         }
         if !repository.split('/').all(is_repository_part) {
-            return Err(format!(
-                "`{repository}` is not a repository name: lower-case letters, digits, and `.`, `_`, `-` between them"
-            ));
+            return Err(ReferenceError::Repository { repository: repository.to_string() });
         }
         let tag = tag.unwrap_or(TAG_DEFAULT);
         if !is_tag(tag) {
-            return Err(format!("`{tag}` is not a tag"));
+            return Err(ReferenceError::Tag { tag: tag.to_string() });
         }
         // A digest overrides the tag.
         let version = digest.map_or_else(|| Version::Tag(tag.to_owned()), Version::Digest);
@@ -126,7 +142,7 @@ mod tests {
             (&format!("h/r:12@sha256:{DIGEST}"), "h", "r", digest()),
         ] {
             let (host, repository) = (host.to_owned(), repository.to_owned());
-            assert_eq!(Reference::parse(text), Ok(Reference { host, repository, version }));
+            assert_eq!(Reference::parse(text).unwrap(), Reference { host, repository, version });
         }
     }
 

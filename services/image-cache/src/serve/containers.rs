@@ -86,5 +86,5 @@ fn reference_of(source: &str) -> Result<Reference, PrepareError> {
     let reference = source
         .strip_prefix("oci://")
         .ok_or_else(|| invalid("a container reference must begin with oci://".to_owned()))?;
-    Reference::parse(reference).map_err(invalid)
+    Reference::parse(reference).map_err(|it| invalid(it.to_string()))
 }

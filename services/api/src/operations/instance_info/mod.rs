@@ -16,7 +16,8 @@ use serde_json::Value;
 use self::values::{texts, whole};
 
 /// A value that cannot be read. The message names its key.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct Malformed(pub(crate) String);
 
 /// The parts of a deployment that come from the provision request.
@@ -33,8 +34,8 @@ pub(crate) struct ProvisionExtras {
 pub(crate) fn described_deployment(
     keys: Option<&KeyRing>,
     node: &Node,
-) -> Result<v1::DeploymentSpec, String> {
-    described(keys, node, ProvisionExtras::default()).map_err(|fault| fault.0)
+) -> Result<v1::DeploymentSpec, Malformed> {
+    described(keys, node, ProvisionExtras::default())
 }
 
 /// The deployment that the node's `instance_info` describes.
@@ -364,7 +365,7 @@ mod tests {
     fn described_for(
         interface: DeployInterface,
         instance_info: &Value,
-    ) -> Result<v1::DeploymentSpec, String> {
+    ) -> Result<v1::DeploymentSpec, Malformed> {
         let mut instance_info = instance_info.as_object().unwrap().clone();
         instance_info.insert("root_device".to_owned(), json!({"size": 40}));
         let spec =
@@ -415,7 +416,10 @@ mod tests {
         for key in ["ephemeral_gb", "swap_mb"] {
             info[key] = json!(2);
             let refused = described_for(DeployInterface::Direct, &info).unwrap_err();
-            assert!(refused.contains(&format!("instance_info/{key} is 2")), "{refused}");
+            assert!(
+                refused.to_string().contains(&format!("instance_info/{key} is 2")),
+                "{refused}"
+            );
         }
     }
 }

@@ -5,6 +5,7 @@ mod remembered;
 mod service;
 mod token;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -27,6 +28,41 @@ use crate::operations::api::now;
 /// The most concurrent validations. Other requests wait, and may then find their token in the
 /// cache.
 const VALIDATIONS_MAX: usize = 16;
+
+/// A token that Keystone has examined, and that is not accepted.
+#[derive(Debug, thiserror::Error)]
+enum TokenError {
+    #[error(
+        "X-Service-Token is not a valid service token: Keystone must accept it, and it needs a \
+         role in rest_keystone.service_token_roles"
+    )]
+    NoService,
+    #[error(
+        "Keystone does not know the token, or it has expired, or it is of an application \
+         credential with access rules, which are not supported"
+    )]
+    Unknown,
+}
+
+/// An unusable `[rest_keystone]`. The text follows its name.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SetupError {
+    #[error("has auth_url `{url}`, which is not an http:// or https:// URL")]
+    Url { url: String },
+    #[error("has ca_file {path}: {error}")]
+    Authority { path: PathBuf, error: String },
+    #[error("cannot be used: {error}")]
+    Client { error: reqwest::Error },
+    #[error("needs a secret: {cause}")]
+    Secret { cause: String },
+    #[error(
+        "needs either username and password_file, or application_credential_id and \
+         application_credential_secret_file: this service must authenticate to validate tokens"
+    )]
+    NoLogin,
+    #[error("maps role `{theirs}` to `{ours}`; use admin, operator or reader")]
+    Role { theirs: String, ours: String },
+}
 
 /// The result of validating a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,7 +87,7 @@ pub(super) struct Keystone {
 impl Keystone {
     /// # Errors
     /// If the configuration is invalid. Keystone need not be reachable yet.
-    pub(super) fn try_new(config: &KeystoneConfig) -> Result<Self, String> {
+    pub(super) fn try_new(config: &KeystoneConfig) -> Result<Self, SetupError> {
         Ok(Self {
             service: Service::try_new(config)?,
             mapping: Mapping::try_new(config)?,
@@ -80,7 +116,7 @@ impl Keystone {
             }
             Ok(Err(why)) => {
                 guard.attempt(&what, Some(peer.address)).map_err(Failure::from)?;
-                Refusal::Unauthenticated { what, why: why.to_owned() }
+                Refusal::Unauthenticated { what, why: why.to_string() }
             }
             Err(unanswered) => {
                 tracing::error!(
@@ -102,20 +138,14 @@ impl Keystone {
         &self,
         token: &str,
         service_token: Option<&str>,
-    ) -> Result<Result<TokenInfo, &'static str>, KeystoneError> {
+    ) -> Result<Result<TokenInfo, TokenError>, KeystoneError> {
         if let Some(service_token) = service_token
             && !self.token_info(service_token, false).await?.is_some_and(|it| it.is_service)
         {
-            return Ok(Err(
-                "X-Service-Token is not a valid service token: Keystone must accept it, and it needs a role in \
-                 rest_keystone.service_token_roles",
-            ));
+            return Ok(Err(TokenError::NoService));
         }
         let token_info = self.token_info(token, service_token.is_some()).await?;
-        Ok(token_info.ok_or(
-            "Keystone does not know the token, or it has expired, or it is of an application \
-             credential with access rules, which are not supported",
-        ))
+        Ok(token_info.ok_or(TokenError::Unknown))
     }
 
     async fn token_info(

@@ -11,6 +11,7 @@ use reqwest::{Client, Response, Url};
 use serde::Deserialize;
 use tokio::sync::Mutex;
 
+use super::SetupError;
 use super::config::KeystoneConfig;
 use super::token::Token;
 
@@ -58,22 +59,20 @@ pub(super) enum KeystoneError {
 impl Service {
     /// # Errors
     /// If the configuration is invalid.
-    pub(super) fn try_new(config: &KeystoneConfig) -> Result<Self, String> {
+    pub(super) fn try_new(config: &KeystoneConfig) -> Result<Self, SetupError> {
         let tokens = Url::parse(&format!("{}?nocatalog", tokens_url(&config.auth_url)));
         let tokens = tokens.ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        let tokens = tokens.ok_or_else(|| {
-            format!("has auth_url `{}`, which is not an http:// or https:// URL", config.auth_url)
-        })?;
+        let tokens = tokens.ok_or_else(|| SetupError::Url { url: config.auth_url.to_string() })?;
         let mut http = bessemer_runtime::http_client()
             .timeout(REQUEST_TIMEOUT)
             .redirect(reqwest::redirect::Policy::none());
         if let Some(file) = &config.ca_file {
-            let wrong = |error: String| format!("has ca_file {}: {error}", file.display());
+            let wrong = |error: String| SetupError::Authority { path: file.to_path_buf(), error };
             let pem = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
             let tls = trusting(&pem).map_err(|error| wrong(error.to_string()))?;
             http = http.tls_backend_preconfigured(tls);
         }
-        let http = http.build().map_err(|error| format!("cannot be used: {error}"))?;
+        let http = http.build().map_err(|error| SetupError::Client { error })?;
         Ok(Self { http, tokens, credentials: Credentials::try_new(config)?, own: Mutex::default() })
     }
 
@@ -142,22 +141,27 @@ impl Service {
 }
 
 impl Credentials {
-    fn try_new(config: &KeystoneConfig) -> Result<Self, String> {
+    fn try_new(config: &KeystoneConfig) -> Result<Self, SetupError> {
         let readable = |file: &Path| match secret(file) {
             Ok(_) => Ok(file.to_owned()),
-            Err(error) => Err(format!("needs a secret: {}", bessemer_runtime::chain(&error))),
+            Err(error) => Err(SetupError::Secret { cause: bessemer_runtime::chain(&error) }),
         };
         let KeystoneConfig { username, application_credential_id, .. } = config;
         let files = (&config.password_file, &config.application_credential_secret_file);
         match (username, application_credential_id, files) {
-            (Some(name), None, (Some(file), None)) => Ok(Self { account: Account::User { name: name.clone(), domain: config.user_domain_name.clone(), project: config.project_name.clone(), project_domain: config.project_domain_name.clone() }, secret_file: readable(file)?,
+            (Some(name), None, (Some(file), None)) => Ok(Self {
+                account: Account::User {
+                    name: name.clone(),
+                    domain: config.user_domain_name.clone(),
+                    project: config.project_name.clone(),
+                    project_domain: config.project_domain_name.clone(),
+                },
+                secret_file: readable(file)?,
             }),
             (None, Some(id), (None, Some(file))) => {
                 Ok(Self { account: Account::Application(id.clone()), secret_file: readable(file)? })
             }
-            _ => Err("needs either username and password_file, or application_credential_id and \
-                      application_credential_secret_file: this service must authenticate to validate tokens"
-                .to_owned()),
+            _ => Err(SetupError::NoLogin),
         }
     }
 }

@@ -7,6 +7,7 @@ use bessemer_domain::Timestamp;
 use bessemer_wire::time;
 use serde::Deserialize;
 
+use super::SetupError;
 use super::config::KeystoneConfig;
 
 /// The token in Keystone's validation response.
@@ -70,15 +71,14 @@ pub(super) struct Mapping {
 impl Mapping {
     /// # Errors
     /// If the configuration names an unknown role.
-    pub(super) fn try_new(config: &KeystoneConfig) -> Result<Self, String> {
+    pub(super) fn try_new(config: &KeystoneConfig) -> Result<Self, SetupError> {
         let role = |(theirs, ours): (&String, &String)| {
             let role = ours.parse::<Role>().ok().filter(|role| role.is_of_a_person());
-            let wrong =
-                || format!("maps role `{theirs}` to `{ours}`; use admin, operator or reader");
+            let wrong = || SetupError::Role { theirs: theirs.to_string(), ours: ours.to_string() };
             Ok((theirs.clone(), role.ok_or_else(wrong)?))
         };
         Ok(Self {
-            roles: config.roles.iter().map(role).collect::<Result<_, String>>()?,
+            roles: config.roles.iter().map(role).collect::<Result<_, SetupError>>()?,
             service_roles: config.service_token_roles.clone(),
             system_projects: config.system_projects.clone(),
             domain: config.project_domain_name.clone(),
@@ -203,7 +203,7 @@ mod tests {
         for wrong in ["boss", "conductor", ""] {
             let roles = [("admin".to_owned(), wrong.to_owned())].into();
             let reason = Mapping::try_new(&KeystoneConfig { roles, ..config.clone() }).unwrap_err();
-            assert!(reason.contains(&format!("`{wrong}`")), "{reason}");
+            assert!(reason.to_string().contains(&format!("`{wrong}`")), "{reason}");
         }
     }
 }

@@ -37,7 +37,9 @@ pub(in crate::rest) async fn validate(
                 interface.to_owned(),
                 match verdict {
                     Ok(()) => json!({ "result": true }),
-                    Err(reason) => json!({ "result": false, "reason": redact::text(&reason) }),
+                    Err(reason) => {
+                        json!({ "result": false, "reason": redact::text(&reason.to_string()) })
+                    }
                 },
             );
         }

@@ -54,7 +54,7 @@ pub(crate) struct ImageCaches {
 #[derive(Debug)]
 pub(crate) struct CacheContents {
     pub(crate) url: String,
-    pub(crate) images: Result<Vec<v1::Image>, String>,
+    pub(crate) images: Result<Vec<v1::Image>, ApiError>,
 }
 
 /// The result of calling every cache.
@@ -126,10 +126,7 @@ impl ImageCaches {
                 service(channel).list_images(v1::ListImagesRequest {}).await
             });
             let images = within(LIST_TIMEOUT, list).await.map(|list| self.labeled(list.images));
-            CacheContents {
-                url: cache.url.clone(),
-                images: images.map_err(|it| it.message().to_owned()),
-            }
+            CacheContents { url: cache.url.clone(), images: images.map_err(ApiError::from) }
         }))
         .await
     }

@@ -264,5 +264,5 @@ fn config_drive(
         &node,
         &report_urls(replica, &node, &replica.url_secrets(node.id), http_url),
     )
-    .map_err(failed)
+    .map_err(|it| failed(it.to_string()))
 }

@@ -12,6 +12,7 @@ use bessemer_domain::model::node::{HardwareType, MachineHealth, Node, ProvisionS
 use bessemer_domain::{CommandBody, FeatureLevel, State};
 use bessemer_hardware::{Health, HealthReport};
 use bessemer_proto::v1::{BmcLogEntry, NodeHealth, SensorReading};
+use bessemer_runtime::chain;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -152,12 +153,17 @@ async fn read(readings: Arc<Readings>, node: Node) {
     let limit = limit.max(READ_TIMEOUT);
     let report = readings.rejected_logins.guard(&node, async { bmc?.health().await });
     let late = |_| Err(format!("the BMC has not answered within {} s", limit.as_secs()));
-    let report = timeout(limit, report).await.unwrap_or_else(late);
+    let report =
+        timeout(limit, report).await.map_or_else(late, |it| it.map_err(|error| chain(&*error)));
     let health = report.as_ref().ok().and_then(|report| report.health).map(recorded);
     readings.nodes.send_modify(|nodes| {
         if let Some((_, latest)) = nodes.get_mut(&node.id) {
             *latest = report.map_or_else(
-                |error| NodeHealth { error, is_reading: false, ..latest.clone() },
+                |error| NodeHealth {
+                    error: error.to_string(),
+                    is_reading: false,
+                    ..latest.clone()
+                },
                 to_proto,
             );
         }

@@ -19,6 +19,7 @@ use bessemer_domain::model::node::{
 };
 use serde_json::{Value, json};
 
+use super::drive_error::DriveError;
 use crate::http::config_drives::config_drive_files;
 
 pub use sandbox::{is_renderer, render_kickstart};
@@ -39,6 +40,25 @@ const CURL: &str = "curl --silent --show-error --fail --retry 720 --retry-delay 
 const LOG_TAIL: &str =
     r#"$(tail -n 12 /tmp/anaconda.log | tr -c '[:alnum:]._:/,()=-' ' ' | tail -c 1500)"#;
 
+/// A kickstart that cannot be made.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum KickstartError {
+    #[error("the node holds no deployment")]
+    NoDeployment,
+    #[error("the deployment installs nothing")]
+    NoInstallation,
+    #[error("line {line}: %ksappend is not supported; use %include")]
+    Append { line: usize },
+    #[error(transparent)]
+    Invalid(#[from] bessemer_domain::Invalid),
+    #[error(transparent)]
+    Drive(#[from] DriveError),
+    #[error(transparent)]
+    Path(#[from] minijinja::Error),
+    #[error(transparent)]
+    Template(#[from] sandbox::TemplateError),
+}
+
 /// The node's kickstart URL on the conductor at `base`.
 fn url(base: &str, node: NodeId) -> String {
     format!("{base}/v1/kickstart/{node}")
@@ -52,7 +72,7 @@ pub(crate) fn installer(
     installation: &Installation,
     node: NodeId,
     base: &str,
-) -> Result<KernelAndRamdisk, String> {
+) -> Result<KernelAndRamdisk, KickstartError> {
     let KernelAndRamdisk { kernel, ramdisk, arguments } = installation.boot.clone();
     let mut own = match &installation.stage2 {
         // Anaconda takes only a directory.
@@ -63,8 +83,7 @@ pub(crate) fn installer(
         own = format!("{own} inst.repo={url}");
     }
     let arguments = format!("{own} inst.ks={} {arguments}", url(base, node));
-    let arguments =
-        arguments.parse().map_err(|invalid: bessemer_domain::Invalid| invalid.to_string())?;
+    let arguments = arguments.parse()?;
     Ok(KernelAndRamdisk { kernel, ramdisk, arguments })
 }
 
@@ -79,10 +98,10 @@ pub(crate) async fn render(
     base: &str,
     report_urls: &[String],
     token: &str,
-) -> Result<String, String> {
-    let deployment = node.deployment.as_ref().ok_or("the node holds no deployment")?;
+) -> Result<String, KickstartError> {
+    let deployment = node.deployment.as_ref().ok_or(KickstartError::NoDeployment)?;
     let installation =
-        deployment.spec.installation.as_ref().ok_or("the deployment installs nothing")?;
+        deployment.spec.installation.as_ref().ok_or(KickstartError::NoInstallation)?;
     let heartbeat_url = format!("{base}/v1/heartbeat/{}", node.id);
     let source = source::recorded(template).unwrap_or_else(|| installation.source.clone());
     let variables = variables(node, &source, template, &heartbeat_url, token);
@@ -91,7 +110,7 @@ pub(crate) async fn render(
     // breaks than we do, so the directive is rejected anywhere.
     if let Some(at) = text.find("%ksappend") {
         let line = text[..at].matches('\n').count() + 1;
-        return Err(format!("line {line}: %ksappend is not supported; use %include"));
+        return Err(KickstartError::Append { line });
     }
     text.push_str(&conclusion(node, deployment, report_urls, &heartbeat_url, token)?);
     Ok(text)
@@ -144,14 +163,14 @@ fn conclusion(
     report_urls: &[String],
     heartbeat_url: &str,
     token: &str,
-) -> Result<String, String> {
+) -> Result<String, KickstartError> {
     let say = |status: &str, message: &str| {
         let begin = format!(
             r#"{{"agent_token": "{token}", "agent_status": "{status}", "agent_status_message": "#
         );
         format!("{CURL} --data '{begin}\"'\"{message}\"'\"}}' {heartbeat_url}")
     };
-    let disk = kickstart_disk(&deployment.spec.root_device).map_err(|it| it.to_string())?;
+    let disk = kickstart_disk(&deployment.spec.root_device)?;
     let disk = disk.map_or_else(String::new, |disk| format!("ignoredisk --only-use={disk}\n"));
     let seed = seed(node, report_urls)?;
     Ok(format!(
@@ -168,7 +187,7 @@ fn conclusion(
 }
 
 /// Puts the config drive where cloud-init finds it; there is no agent to write it.
-fn seed(node: &Node, report_urls: &[String]) -> Result<String, String> {
+fn seed(node: &Node, report_urls: &[String]) -> Result<String, KickstartError> {
     let Some(drive) = config_drive_files(node, report_urls) else {
         return Ok(String::new());
     };
@@ -177,8 +196,7 @@ fn seed(node: &Node, report_urls: &[String]) -> Result<String, String> {
     let mut written: HashMap<&[u8], String> = HashMap::new();
     // In reverse, so that `latest` comes before the dated versions, which are copies of it.
     for (path, content) in files.iter().rev() {
-        let target =
-            sandbox::quote(&format!("{SEED}/{path}")).map_err(|error| error.to_string())?;
+        let target = sandbox::quote(&format!("{SEED}/{path}"))?;
         let write = match written.get(&**content) {
             Some(first) => format!("cp {first} {target}"),
             None => format!("base64 --decode > {target} <<END\n{}\nEND", BASE64.encode(content)),

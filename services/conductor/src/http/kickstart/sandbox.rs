@@ -33,6 +33,19 @@ const FUEL: u64 = 1_000_000;
 /// Maximum size of a rendered kickstart.
 const TEXT_BYTES_MAX: usize = 1 << 20;
 
+/// A template that cannot be rendered. The rendering process sends it as JSON.
+#[derive(Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]
+pub(crate) enum TemplateError {
+    #[error("it exceeds the memory or time limit for templates")]
+    TooExpensive,
+    #[error("cannot start the process that renders it: {error}")]
+    Spawn { error: String },
+    #[error("{line}{kind}{detail}")]
+    Invalid { line: String, kind: String, detail: String },
+    #[error("it renders to {bytes} bytes, more than {TEXT_BYTES_MAX}")]
+    TooLong { bytes: usize },
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 struct Job {
     template: String,
@@ -43,18 +56,18 @@ struct Job {
 ///
 /// # Errors
 /// A message with the template's error and its line.
-pub(super) async fn render(template: &str, variables: Value) -> Result<String, String> {
+pub(super) async fn render(template: &str, variables: Value) -> Result<String, TemplateError> {
     let job = serde_json::to_vec(&Job { template: template.to_owned(), variables })
-        .map_err(|error| error.to_string())?;
+        .expect("a job holds only JSON");
     let answer = timeout(LIMIT, ask(&job)).await;
     let answer = answer
         .map_err(|_| too_much())?
-        .map_err(|error| format!("cannot start the process that renders it: {error}"))?;
+        .map_err(|error| TemplateError::Spawn { error: error.to_string() })?;
     serde_json::from_slice(&answer).unwrap_or_else(|_| Err(too_much()))
 }
 
-fn too_much() -> String {
-    "it exceeds the memory or time limit for templates".to_owned()
+fn too_much() -> TemplateError {
+    TemplateError::TooExpensive
 }
 
 async fn ask(job: &[u8]) -> io::Result<Vec<u8>> {
@@ -123,7 +136,7 @@ pub(super) fn quote(value: &str) -> Result<String, Error> {
     Ok(format!("'{}'", value.replace('\'', r#"'"'"'"#)))
 }
 
-fn evaluate(job: &Job) -> Result<String, String> {
+fn evaluate(job: &Job) -> Result<String, TemplateError> {
     let mut environment = Environment::new();
     // A misspelt name is an error, but `{% if ks_options.liveimg_url %}` may test an undefined one.
     environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
@@ -137,10 +150,10 @@ fn evaluate(job: &Job) -> Result<String, String> {
         let detail = undefined
             .or_else(|| error.detail())
             .map_or_else(String::new, |detail| format!(": {detail}"));
-        format!("{line}{}{detail}", error.kind())
+        TemplateError::Invalid { line, kind: error.kind().to_string(), detail }
     })?;
     if text.len() > TEXT_BYTES_MAX {
-        return Err(format!("it renders to {} bytes, more than {TEXT_BYTES_MAX}", text.len()));
+        return Err(TemplateError::TooLong { bytes: text.len() });
     }
     Ok(text)
 }
@@ -153,7 +166,7 @@ mod tests {
 
     fn of(template: &str) -> Result<String, String> {
         let variables = json!({"ks_options": {"repo_url": "http://a/"}, "node": {"name": "n1"}});
-        evaluate(&Job { template: template.to_owned(), variables })
+        evaluate(&Job { template: template.to_owned(), variables }).map_err(|it| it.to_string())
     }
 
     #[test]
@@ -185,7 +198,10 @@ mod tests {
         assert_eq!(rendered("it's").unwrap(), r#"url --url='it'"'"'s'"#);
         for line_end in ["\n", "\r", "\u{85}", "\u{2028}"] {
             assert!(
-                rendered(&format!("a{line_end}%post")).unwrap_err().contains("control character")
+                rendered(&format!("a{line_end}%post"))
+                    .unwrap_err()
+                    .to_string()
+                    .contains("control character")
             );
         }
     }

@@ -103,8 +103,8 @@ impl KickstartServer {
             super::render(&node, &template.unwrap_or_default(), &self.base_url, &urls, &token)
                 .await;
         let text = text.map_err(|reason| {
-            tracing::error!(node.id = %node.id, reason, "no kickstart for an installer");
-            (StatusCode::INTERNAL_SERVER_ERROR, reason)
+            tracing::error!(node.id = %node.id, %reason, "no kickstart for an installer");
+            (StatusCode::INTERNAL_SERVER_ERROR, reason.to_string())
         })?;
         self.tokens().insert(node.id, token.clone());
         self.report(&node, &token, InstallerStatus::Fetched, String::new()).await?;

@@ -27,6 +27,7 @@ use bessemer_domain::queries::lookup::awaits_ramdisk;
 use http::header;
 use tower_http::services::ServeDir;
 
+use self::ramdisk::RamdiskError;
 use crate::boots::Served;
 use crate::cluster::Directory;
 use crate::cluster::Found;
@@ -135,11 +136,10 @@ fn unix_minute() -> u64 {
     std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 60 * 60
 }
 
-fn with_time(mut boot: KernelAndRamdisk) -> Result<KernelAndRamdisk, String> {
+fn with_time(mut boot: KernelAndRamdisk) -> Result<KernelAndRamdisk, RamdiskError> {
     boot.arguments =
         format!("{} bessemer.time={} bessemer.served_for_boot=yes", boot.arguments, unix_minute())
-            .parse()
-            .map_err(|invalid: Invalid| invalid.to_string())?;
+            .parse()?;
     Ok(boot)
 }
 
@@ -147,10 +147,10 @@ fn with_time(mut boot: KernelAndRamdisk) -> Result<KernelAndRamdisk, String> {
 fn installer_script(node: &Node, url: &str) -> Script {
     let of = node.label();
     let installation = node.deployment.as_ref().and_then(|it| it.spec.installation.as_ref());
-    let boot = installation.ok_or_else(|| "its deployment installs nothing".to_owned());
+    let boot = installation.ok_or(kickstart::KickstartError::NoInstallation);
     match boot.and_then(|installation| kickstart::installer(installation, node.id, url)) {
         Ok(boot) => Script::Boot { of, boot },
-        Err(reason) => Script::Wait { of, reason },
+        Err(reason) => Script::Wait { of, reason: reason.to_string() },
     }
 }
 
@@ -160,7 +160,7 @@ fn script_of(
     node: &Node,
     secrets: &UrlSecrets,
     url: &str,
-    own: Result<Option<KernelAndRamdisk>, String>,
+    own: Result<Option<KernelAndRamdisk>, RamdiskError>,
     defaults: &str,
 ) -> Script {
     let label = node.label();
@@ -170,7 +170,7 @@ fn script_of(
         *given = format!("{defaults} {}", given.as_str().unwrap_or_default()).into();
         return match own.and_then(|own| deploy_ramdisk(&info, own)) {
             Ok(boot) => Script::Boot { of: label, boot },
-            Err(reason) => Script::Wait { of: label, reason },
+            Err(reason) => Script::Wait { of: label, reason: reason.to_string() },
         };
     }
     // Anybody can ask for a script, so it must not have the URLs that a BMC uses.
@@ -192,7 +192,7 @@ fn script_of(
 }
 
 /// Checks the keys with which the node names its own deploy ramdisk, if it does.
-pub(crate) fn check_own_ramdisk(node: &Node, url: &str) -> Result<(), String> {
+pub(crate) fn check_own_ramdisk(node: &Node, url: &str) -> Result<(), RamdiskError> {
     let has_own = ["deploy_kernel", "deploy_ramdisk"]
         .iter()
         .any(|key| node.spec.driver_info.get(*key).is_some_and(|it| it.is_string()));
@@ -221,7 +221,7 @@ fn with_served_files(node: &Node, secrets: &UrlSecrets, url: &str) -> JsonMap {
 fn deploy_ramdisk(
     driver_info: &JsonMap,
     own: Option<KernelAndRamdisk>,
-) -> Result<KernelAndRamdisk, String> {
+) -> Result<KernelAndRamdisk, RamdiskError> {
     let text = |key: &str| driver_info.get(key).and_then(serde_json::Value::as_str);
     let mut boot = match (text("deploy_kernel"), text("deploy_ramdisk")) {
         (Some(kernel), Some(ramdisk)) => {
@@ -230,22 +230,19 @@ fn deploy_ramdisk(
                 ramdisk: ramdisk.to_owned(),
                 arguments: own.map(|own| own.arguments).unwrap_or_default(),
             };
-            boot.check_urls().map_err(|invalid| format!("driver_info.deploy_{invalid}"))?;
+            boot.check_urls().map_err(|invalid| RamdiskError::Url { invalid })?;
             boot
         }
-        (None, None) => own.ok_or(
-            "this conductor has no deploy ramdisk: its configuration has no http.ramdisk_dir, nor \
-             driver_info a deploy_kernel and deploy_ramdisk",
-        )?,
+        (None, None) => own.ok_or(RamdiskError::Missing)?,
         (Some(_), None) | (None, Some(_)) => {
-            return Err("driver_info has one of deploy_kernel and deploy_ramdisk; give both".into());
+            return Err(RamdiskError::Incomplete);
         }
     };
     // Ironic's `%default%` stands for the default parameters, which are always kept here.
     let more = text("kernel_append_params").unwrap_or_default().replace("%default%", "");
     boot.arguments = format!("{} {more}", boot.arguments)
         .parse()
-        .map_err(|invalid: Invalid| format!("driver_info.kernel_append_params: {invalid}"))?;
+        .map_err(|invalid: Invalid| RamdiskError::AppendedArguments { invalid })?;
     Ok(boot)
 }
 
@@ -255,7 +252,7 @@ mod tests {
 
     use super::*;
 
-    fn of(driver_info: &serde_json::Value) -> Result<KernelAndRamdisk, String> {
+    fn of(driver_info: &serde_json::Value) -> Result<KernelAndRamdisk, RamdiskError> {
         let own = KernelAndRamdisk {
             kernel: "ramdisk/vmlinuz".to_owned(),
             ramdisk: "ramdisk/initramfs.zst".to_owned(),
@@ -287,7 +284,7 @@ mod tests {
         ];
         for (driver_info, key) in wrong {
             let reason = of(&driver_info).unwrap_err();
-            assert!(reason.contains(key), "{reason}");
+            assert!(reason.to_string().contains(key), "{reason}");
         }
     }
 }

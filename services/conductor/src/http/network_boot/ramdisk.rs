@@ -12,6 +12,28 @@ use bessemer_runtime::tls::Transport;
 
 use super::{FILES, iso};
 
+/// A deploy ramdisk that cannot be booted.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum RamdiskError {
+    #[error("http.ramdisk_dir: {path}: {reason}")]
+    File { path: PathBuf, reason: String },
+    #[error("http.ramdisk_dir has no ramdisk for {name}")]
+    Architecture { name: &'static str },
+    #[error("driver_info.deploy_{invalid}")]
+    Url { invalid: Invalid },
+    #[error(
+        "this conductor has no deploy ramdisk: its configuration has no http.ramdisk_dir, nor \
+         driver_info a deploy_kernel and deploy_ramdisk"
+    )]
+    Missing,
+    #[error("driver_info has one of deploy_kernel and deploy_ramdisk; give both")]
+    Incomplete,
+    #[error("driver_info.kernel_append_params: {invalid}")]
+    AppendedArguments { invalid: Invalid },
+    #[error(transparent)]
+    Arguments(#[from] Invalid),
+}
+
 /// The output of `deploy/ramdisk/build`, which may be rebuilt at any time.
 #[derive(Debug, Clone)]
 pub(crate) struct DeployRamdisk {
@@ -36,7 +58,7 @@ impl DeployRamdisk {
         directory: PathBuf,
         api_urls: Vec<String>,
         transport: Transport,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RamdiskError> {
         let iso = directory.join(iso::NAME);
         let has_iso = tokio::fs::try_exists(&iso).await.map_err(|error| unusable(&iso, &error))?;
         let has_bootc = tokio::fs::metadata(directory.join(BOOTC).join(RAMDISK)).await.is_ok();
@@ -84,14 +106,10 @@ impl DeployRamdisk {
         &self,
         node: &Node,
         reported: Option<Architecture>,
-    ) -> Result<String, String> {
+    ) -> Result<String, RamdiskError> {
         let architecture = reported.or_else(|| node.architecture());
-        let missing = || {
-            format!(
-                "http.ramdisk_dir has no ramdisk for {}",
-                architecture.map_or("", Architecture::as_str)
-            )
-        };
+        let missing =
+            || RamdiskError::Architecture { name: architecture.map_or("", Architecture::as_str) };
         let prefix = self.prefix_of(architecture).ok_or_else(missing)?;
         let deploys = node.current_step().is_some_and(|(plan, ..)| plan.kind == PlanKind::Deploy);
         let deployed =
@@ -130,7 +148,7 @@ impl DeployRamdisk {
 
     /// The kernel and ramdisk as URLs relative to the script, so that the same conductor serves
     /// them.
-    pub(super) async fn files(&self, prefix: &str) -> Result<KernelAndRamdisk, String> {
+    pub(super) async fn files(&self, prefix: &str) -> Result<KernelAndRamdisk, RamdiskError> {
         let path = self.directory.join(prefix).join("cmdline");
         let words =
             tokio::fs::read_to_string(&path).await.map_err(|error| unusable(&path, &error))?;
@@ -165,8 +183,8 @@ fn subdirectory(directory: &Path, architecture: Architecture) -> Option<String> 
     (top == Some(architecture)).then(String::new)
 }
 
-fn unusable(path: &Path, reason: &dyn std::fmt::Display) -> String {
-    format!("http.ramdisk_dir: {}: {reason}", path.display())
+fn unusable(path: &Path, reason: &dyn std::fmt::Display) -> RamdiskError {
+    RamdiskError::File { path: path.to_path_buf(), reason: reason.to_string() }
 }
 
 const ANSIBLE: &str = "ansible/";

@@ -1,6 +1,7 @@
 //! Runs the health checks of rollouts. [`bessemer_domain::queries::rollout`] decides which are due
 //! and their deadlines; this module does the scheduling and the I/O.
 
+mod error;
 mod page;
 mod program;
 
@@ -61,7 +62,7 @@ async fn run_check(
     let found = match &kind {
         HealthCheckKind::Url(url) => pages.ask(url).await,
         HealthCheckKind::Command(name) => programs.run(cluster, name, rollout, node).await,
-        HealthCheckKind::CallBack {} => Err("no `rollout report` has arrived".to_owned()),
+        HealthCheckKind::CallBack {} => Err(error::Unhealthy::NoReport),
     };
     if found.is_err() && Timestamp::from(bessemer_runtime::clock::now()) < until {
         return (rollout, node);

@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use super::error::Unhealthy;
 use crate::cluster::Cluster;
 use crate::config::HealthChecksConfig;
 
@@ -48,17 +49,15 @@ impl Programs {
         name: &str,
         rollout: RolloutId,
         node: NodeId,
-    ) -> Result<(), String> {
+    ) -> Result<(), Unhealthy> {
         let Some(dir) = &self.dir else {
             let conductor = &cluster.own.id;
-            return Err(format!(
-                "conductor {conductor} has no health commands: its configuration has no [health_checks]"
-            ));
+            return Err(Unhealthy::NoCommands { conductor: conductor.to_string() });
         };
         let place = self.places.acquire().await;
         let Some(command) = command(&dir.join(name), &cluster.replica.state(), rollout, node)
         else {
-            return Err("the node was deleted".to_owned());
+            return Err(Unhealthy::Deleted);
         };
         let found = once(name, command).await;
         drop(place);
@@ -87,10 +86,9 @@ fn command(program: &Path, state: &State, rollout: RolloutId, node: NodeId) -> O
     Some(command)
 }
 
-async fn once(name: &str, command: Command) -> Result<(), String> {
-    let failed = |how: String| format!("health command `{name}` {how}");
+async fn once(name: &str, command: Command) -> Result<(), Unhealthy> {
     let process = Process::spawn_watched(command)
-        .map_err(|error| failed(format!("cannot be run: {error}")))?;
+        .map_err(|error| Unhealthy::Spawn { name: name.to_string(), error })?;
     let mut last_line = String::new();
     let hear = |line: &[u8]| {
         let line = String::from_utf8_lossy(line);
@@ -105,11 +103,13 @@ async fn once(name: &str, command: Command) -> Result<(), String> {
         Ok((status, last_words)) => {
             (format!("ended with {status}"), last_words.last().unwrap_or(&last_line))
         }
-        Err(Cut::Io(error)) => return Err(failed(format!("cannot be waited for: {error}"))),
+        Err(Cut::Io(error)) => {
+            return Err(Unhealthy::Wait { name: name.to_string(), error: error.to_string() });
+        }
         Err(Cut::Stopped | Cut::TimedOut) => {
             (format!("was killed after {} s", RUN_LIMIT.as_secs()), last_line.as_str())
         }
     };
     let said = if last_line.is_empty() { String::new() } else { format!(": {last_line}") };
-    Err(failed(format!("{how}{said}")))
+    Err(Unhealthy::Failed { name: name.to_string(), how, said })
 }

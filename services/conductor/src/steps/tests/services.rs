@@ -24,6 +24,7 @@ use crate::bmc::gate::{Drivers, Gate};
 use crate::cluster::epoch::Epoch;
 use crate::cluster::{Cluster, Proposer};
 use crate::http::boot_media::BootMedia;
+use crate::http::kickstart::KickstartError;
 use crate::images::{Images, OnProgress, PrepareError};
 use crate::logs::Logs;
 use crate::steps::programs::{Exit, OnLine, Programs};
@@ -210,7 +211,12 @@ impl Programs for Link {
         self.world.call("playbook", run).await
     }
 
-    async fn try_kickstart(&self, _: &Node, template: &str, _: &str) -> Result<String, String> {
+    async fn try_kickstart(
+        &self,
+        _: &Node,
+        template: &str,
+        _: &str,
+    ) -> Result<String, KickstartError> {
         self.world.call("kickstart", async { Ok(template.to_owned()) }).await
     }
 }
