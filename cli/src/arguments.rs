@@ -1,8 +1,10 @@
 //! Argument types that commands share: `KEY=VALUE`, durations and the options of mutating requests.
 
+use std::io;
 use std::str::FromStr;
 use std::time::Duration;
 
+use bessemer_domain::Invalid;
 use bessemer_domain::model::json_limits::DEPTH_MAX;
 use prost_types::value::Kind;
 use prost_types::{ListValue, Struct, Value};
@@ -10,6 +12,35 @@ use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
 use crate::files::input::{self, yaml};
+
+/// An argument's value that cannot be used. The text follows the value.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ArgumentError {
+    #[error("cannot read {path}: {error}")]
+    ValueFile { path: String, error: io::Error },
+    #[error("is nested deeper than {DEPTH_MAX} levels")]
+    TooDeep,
+    #[error("is not of the form KEY=VALUE")]
+    NoPair,
+    #[error("is not a list of {what}: {error}")]
+    NoList { what: String, error: yaml::DocumentError },
+    #[error("is not a JSON object: {error}")]
+    NoObject { error: yaml::DocumentError },
+    #[error("cannot be read: {error}")]
+    File { error: io::Error },
+    #[error("is not of the form 90, 90s, 10m, 2h or 30d")]
+    NoDuration,
+    #[error("has `multiple`, which applies only to conditions")]
+    MultipleInAction,
+    #[error("ends after the year 9999")]
+    TooLate,
+    #[error("must be a host's id and its new address, such as 1=10.0.8.5")]
+    NoMove,
+    #[error(transparent)]
+    Field(#[from] Invalid),
+    #[error("{}", .0.reason)]
+    Value(Invalid),
+}
 
 /// `KEY=VALUE`. As in Ironic's client, the value is JSON if it parses, and otherwise a string.
 /// Names and secrets are always strings. `KEY=@FILE` reads a file and trims trailing white space,
@@ -21,13 +52,13 @@ pub(crate) struct KeyValue {
 }
 
 impl FromStr for KeyValue {
-    type Err = String;
+    type Err = ArgumentError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ArgumentError> {
         let (key, value) = Self::split(text)?;
         let value = match value.strip_prefix('@') {
             Some(path) => input::value(path)
-                .map_err(|error| format!("cannot read {path}: {error}"))?
+                .map_err(|error| ArgumentError::ValueFile { path: path.to_string(), error })?
                 .trim_end()
                 .into(),
             None => match input::typed(value) {
@@ -40,7 +71,7 @@ impl FromStr for KeyValue {
             },
         };
         if depth(&value) >= DEPTH_MAX {
-            return Err(format!("is nested deeper than {DEPTH_MAX} levels"));
+            return Err(ArgumentError::TooDeep);
         }
         Ok(Self { key: key.to_owned(), value })
     }
@@ -48,10 +79,8 @@ impl FromStr for KeyValue {
 
 impl KeyValue {
     /// Splits at the first `=`, without parsing the value.
-    pub(crate) fn split(text: &str) -> Result<(&str, &str), String> {
-        text.split_once('=')
-            .filter(|(key, _)| !key.is_empty())
-            .ok_or_else(|| "is not of the form KEY=VALUE".to_owned())
+    pub(crate) fn split(text: &str) -> Result<(&str, &str), ArgumentError> {
+        text.split_once('=').filter(|(key, _)| !key.is_empty()).ok_or_else(|| ArgumentError::NoPair)
     }
 }
 
@@ -102,29 +131,29 @@ pub(crate) fn to_struct(object: &serde_json::Map<String, serde_json::Value>) -> 
 }
 
 /// Parses a JSON or YAML list, inline or from the named file. `what` names the items in errors.
-pub(crate) fn list<T: DeserializeOwned>(text: &str, what: &str) -> Result<Vec<T>, String> {
+pub(crate) fn list<T: DeserializeOwned>(text: &str, what: &str) -> Result<Vec<T>, ArgumentError> {
     let list = given_or_in_file(text, '[')?;
-    yaml::parse(&list).map_err(|error| format!("is not a list of {what}: {error}"))
+    yaml::parse(&list).map_err(|error| ArgumentError::NoList { what: what.to_string(), error })
 }
 
 /// Parses a JSON or YAML object, inline or from the named file.
-pub(crate) fn read_object(text: &str) -> Result<Struct, String> {
+pub(crate) fn read_object(text: &str) -> Result<Struct, ArgumentError> {
     let object = given_or_in_file(text, '{')?;
     let object = yaml::parse(&object);
-    object.map(|it| to_struct(&it)).map_err(|error| format!("is not a JSON object: {error}"))
+    object.map(|it| to_struct(&it)).map_err(|error| ArgumentError::NoObject { error })
 }
 
 /// Returns `text` if it starts with `first`, and otherwise reads the file that it names.
-fn given_or_in_file(text: &str, first: char) -> Result<String, String> {
+fn given_or_in_file(text: &str, first: char) -> Result<String, ArgumentError> {
     if text.trim_start().starts_with(first) {
         return Ok(text.to_owned());
     }
-    input::value(text).map_err(|error| format!("cannot be read: {error}"))
+    input::value(text).map_err(|error| ArgumentError::File { error })
 }
 
 /// `90`, `90s`, `10m`, `2h` or `30d`. There is no upper limit, so callers must use checked
 /// arithmetic when they add it to a time.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, ArgumentError> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let seconds_each = match unit {
@@ -132,10 +161,9 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
         "m" => 60,
         "h" => 3600,
         "d" => 24 * 3600,
-        _ => return Err("is not of the form 90, 90s, 10m, 2h or 30d".to_owned()),
+        _ => return Err(ArgumentError::NoDuration),
     };
-    let number: u64 =
-        number.parse().map_err(|_| "is not of the form 90, 90s, 10m, 2h or 30d".to_owned())?;
+    let number: u64 = number.parse().map_err(|_| ArgumentError::NoDuration)?;
     Ok(Duration::from_secs(number.saturating_mul(seconds_each)))
 }
 
@@ -212,7 +240,7 @@ mod tests {
             ("empty=", "empty", json!("")),
         ];
         for (text, key, value) in cases {
-            assert_eq!(text.parse(), Ok(KeyValue { key: key.into(), value }), "{text}");
+            assert_eq!(text.parse().ok(), Some(KeyValue { key: key.into(), value }), "{text}");
         }
         for wrong in ["", "key", "=value"] {
             wrong.parse::<KeyValue>().unwrap_err();
@@ -223,7 +251,7 @@ mod tests {
     fn durations_have_seconds_minutes_hours_and_days() {
         let cases = [("90", 90), ("90s", 90), ("10m", 600), ("2h", 7200), ("30d", 2_592_000)];
         for (text, seconds) in cases {
-            assert_eq!(duration(text), Ok(Duration::from_secs(seconds)));
+            assert_eq!(duration(text).ok(), Some(Duration::from_secs(seconds)));
         }
         for wrong in ["", "s", "1w", "-1", "1.5s", "99999999999999999999"] {
             duration(wrong).unwrap_err();
@@ -232,8 +260,8 @@ mod tests {
 
     #[test]
     fn long_durations_are_accepted() {
-        assert_eq!(duration("40000d"), Ok(Duration::from_secs(3_456_000_000)));
-        assert_eq!(duration("18446744073709551615d"), Ok(Duration::from_secs(u64::MAX)));
+        assert_eq!(duration("40000d").ok(), Some(Duration::from_secs(3_456_000_000)));
+        assert_eq!(duration("18446744073709551615d").ok(), Some(Duration::from_secs(u64::MAX)));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use bessemer_wire::ErrorCode;
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 
-use crate::arguments::{KeyValue, Mutation, duration, object};
+use crate::arguments::{ArgumentError, KeyValue, Mutation, duration, object};
 use crate::failure::Failure;
 use crate::output::{Column, View, quantity};
 use crate::session::Session;
@@ -73,7 +73,7 @@ fn expiry(allocation: &Allocation) -> String {
 }
 
 /// The cluster checks the range.
-fn ttl_seconds(text: &str) -> Result<u32, String> {
+fn ttl_seconds(text: &str) -> Result<u32, ArgumentError> {
     Ok(duration(text)?.as_secs().try_into().unwrap_or(u32::MAX))
 }
 

@@ -11,7 +11,7 @@ use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::arguments::{Mutation, Version, list, to_proto};
+use crate::arguments::{ArgumentError, Mutation, Version, list, to_proto};
 use crate::failure::Failure;
 use crate::output::{Column, View, json};
 use crate::session::Session;
@@ -132,9 +132,9 @@ struct Given {
 }
 
 impl FromStr for Conditions {
-    type Err = String;
+    type Err = ArgumentError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ArgumentError> {
         let condition = |Given { op, field, value, multiple }| {
             let value = value.as_ref().map(to_proto);
             InspectionCondition { field, op, value, multiple }
@@ -146,12 +146,12 @@ impl FromStr for Conditions {
 }
 
 impl FromStr for Actions {
-    type Err = String;
+    type Err = ArgumentError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ArgumentError> {
         let action = |Given { op, field, value, multiple }| match multiple.as_str() {
             "" => Ok(InspectionAction { op, field, value: value.as_ref().map(to_proto) }),
-            _ => Err("has `multiple`, which applies only to conditions".to_owned()),
+            _ => Err(ArgumentError::MultipleInAction),
         };
         list(text, "actions with `op`")?.into_iter().map(action).collect::<Result<_, _>>().map(Self)
     }

@@ -11,7 +11,7 @@ use clap::Subcommand;
 use prost_types::FieldMask;
 use serde::Deserialize;
 
-use crate::arguments::{KeyValue, Mutation, Version, object};
+use crate::arguments::{ArgumentError, KeyValue, Mutation, Version, object};
 use crate::failure::Failure;
 use crate::output::{Column, View, quantity};
 use crate::session::Session;
@@ -86,9 +86,9 @@ fn switchport(port: &Port) -> String {
 }
 
 /// The value of `extra.switchport`. Null stands for none.
-fn parse_switchport(text: &str) -> Result<serde_json::Value, String> {
+fn parse_switchport(text: &str) -> Result<serde_json::Value, ArgumentError> {
     let setting = (!text.is_empty()).then(|| text.parse::<Switchport>()).transpose();
-    Ok(serde_json::json!(setting.map_err(|invalid| invalid.reason)?))
+    Ok(serde_json::json!(setting.map_err(ArgumentError::Value)?))
 }
 
 fn pxe(port: &Port) -> String {

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use bessemer_proto::v1::RequestedStep;
 use serde::Deserialize;
 
-use crate::arguments::{list, to_struct};
+use crate::arguments::{ArgumentError, list, to_struct};
 
 /// Requested steps, in Ironic's format.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -26,9 +26,9 @@ struct Given {
 }
 
 impl FromStr for RequestedSteps {
-    type Err = String;
+    type Err = ArgumentError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ArgumentError> {
         let steps: Vec<Given> = list(text, "steps, each with the key `step`")?;
         Ok(Self(steps.into_iter().map(Given::into_proto).collect()))
     }
@@ -53,7 +53,7 @@ mod tests {
     #[test]
     fn wrong_type_is_refused_with_its_step_and_field() {
         let error = "[{step: a}, {step: b, priority: '50'}]".parse::<RequestedSteps>().unwrap_err();
-        assert!(error.contains("[1].priority: "), "{error}");
+        assert!(error.to_string().contains("[1].priority: "), "{error}");
     }
 
     #[test]
@@ -81,7 +81,7 @@ mod tests {
             ("steps.yaml", "cannot be read"),
         ] {
             let error = text.parse::<RequestedSteps>().unwrap_err();
-            assert!(error.contains(said), "{error}");
+            assert!(error.to_string().contains(said), "{error}");
         }
     }
 }

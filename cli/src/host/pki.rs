@@ -9,7 +9,7 @@ use bessemer_host::pki::{Authority, CA_FILE, CA_KEY_FILE, Certificate};
 use clap::{Args, Subcommand};
 use time::OffsetDateTime;
 
-use crate::arguments::duration;
+use crate::arguments::{ArgumentError, duration};
 use crate::failure::Failure;
 use crate::output::print;
 
@@ -58,12 +58,12 @@ pub(crate) struct Issue {
 }
 
 /// Parses a validity period. It must end by the year 9999, the limit of X.509 dates.
-fn validity(text: &str) -> Result<Duration, String> {
+fn validity(text: &str) -> Result<Duration, ArgumentError> {
     let valid_for = duration(text)?;
     let end = time::Duration::try_from(valid_for)
         .ok()
         .and_then(|valid_for| OffsetDateTime::now_utc().checked_add(valid_for));
-    end.map(|_| valid_for).ok_or_else(|| "ends after the year 9999".to_owned())
+    end.map(|_| valid_for).ok_or_else(|| ArgumentError::TooLate)
 }
 
 impl PkiCommand {

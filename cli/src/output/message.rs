@@ -12,6 +12,17 @@ static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
         .expect("the build generates valid descriptors")
 });
 
+/// JSON that is not the message.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MessageError {
+    #[error("{error} (in {path})")]
+    Field { error: serde_json::Error, path: String },
+    #[error(transparent)]
+    Shape(#[from] serde_json::Error),
+    #[error(transparent)]
+    Encoding(#[from] prost::DecodeError),
+}
+
 /// Converts an API message to JSON.
 pub(crate) fn json<M: Message + Name>(message: &M) -> Value {
     let descriptor = DESCRIPTORS
@@ -28,7 +39,7 @@ pub(crate) fn json<M: Message + Name>(message: &M) -> Value {
 }
 
 /// Parses an API message from JSON, and rejects unknown fields.
-pub(crate) fn from_json<M: Message + Name + Default>(mut value: Value) -> Result<M, String> {
+pub(crate) fn from_json<M: Message + Name + Default>(mut value: Value) -> Result<M, MessageError> {
     let descriptor = DESCRIPTORS
         .get_message_by_name(&M::full_name())
         .expect("the descriptors hold every message of the build");
@@ -37,9 +48,13 @@ pub(crate) fn from_json<M: Message + Name + Default>(mut value: Value) -> Result
     let tracked = serde_path_to_error::Deserializer::new(value, &mut track);
     let dynamic = DynamicMessage::deserialize(descriptor, tracked).map_err(|error| {
         let path = track.path();
-        if path.iter().len() == 0 { error.to_string() } else { format!("{error} (in {path})") }
+        if path.iter().len() == 0 {
+            error.into()
+        } else {
+            MessageError::Field { error, path: path.to_string() }
+        }
     })?;
-    dynamic.transcode_to().map_err(|error| error.to_string())
+    dynamic.transcode_to().map_err(MessageError::Encoding)
 }
 
 /// Gives values that were written without quotes the types of their fields.

@@ -14,7 +14,7 @@ use serde::Serialize;
 
 pub(crate) use escape::{escaped, escaped_with_styles};
 pub(crate) use file::AtomicFile;
-pub(crate) use message::{from_json, json};
+pub(crate) use message::{MessageError, from_json, json};
 pub(crate) use table::{Table, fields};
 
 use crate::failure::Failure;

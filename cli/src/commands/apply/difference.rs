@@ -13,6 +13,28 @@ use crate::arguments::to_proto;
 use crate::files::manifests::{Machine, Usage};
 use crate::output::json;
 
+/// A node that `apply` cannot bring to its manifest. The text follows its name.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Conflict {
+    #[error(
+        "driver_info.observe_only differs from the node's, and `apply` sets it only on new \
+         nodes; remove it from the manifest, or change it with `bessemer node set`"
+    )]
+    ObserveOnly,
+    #[error(
+        "has a system whose adoption has failed, and which its manifest does not describe; \
+         `bessemer node adopt` keeps it, and --reinstall erases it"
+    )]
+    FailedAdoption,
+    #[error(
+        "has a system whose image is not known, so it cannot be compared with the manifest; \
+         --reinstall overwrites it"
+    )]
+    UnknownImage,
+    #[error("is `{other}`, which an operator must resolve{last}{error}")]
+    State { other: String, last: &'static str, error: String },
+}
+
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Step {
     Create,
@@ -61,7 +83,7 @@ pub(super) fn steps(
     node: Option<&Node>,
     ports: &[String],
     verdict: &Verdict,
-) -> Result<Vec<Step>, String> {
+) -> Result<Vec<Step>, Conflict> {
     if matches!(machine.usage, Usage::LeftAlone(_)) {
         return Ok(Vec::new());
     }
@@ -84,11 +106,7 @@ pub(super) fn steps(
     let mut paths = changed(&wanted_spec(machine, node), &machine.named, &current);
     // A manifest from before a takeover, or before its reversal, must not undo that.
     if paths.iter().any(|path| path == "spec.driver_info.observe_only") {
-        return Err(
-            "driver_info.observe_only differs from the node's, and `apply` sets it only on \
-                    new nodes; remove it from the manifest, or change it with `bessemer node set`"
-                .to_owned(),
-        );
+        return Err(Conflict::ObserveOnly);
     }
     // The first release did not store `bootMode: UEFI`. Its deployed hosts need it only for their
     // next deployment.
@@ -156,7 +174,7 @@ fn way(
     node: &Node,
     state: &str,
     verdict: &Verdict,
-) -> Result<Vec<Step>, String> {
+) -> Result<Vec<Step>, Conflict> {
     if machine.usage == Usage::InUse {
         return Ok(match state {
             "enroll" | "verifying" | "adopt failed" | "inspect failed" => {
@@ -175,9 +193,7 @@ fn way(
             Verdict::Matches => return Ok(manage.into_iter().chain([Step::Adopt]).collect()),
             _ if machine.deployment.is_none() => return Ok(Vec::new()),
             _ => {
-                return Err("has a system whose adoption has failed, and which its manifest does \
-                            not describe; `bessemer node adopt` keeps it, and --reinstall erases it"
-                    .to_owned());
+                return Err(Conflict::FailedAdoption);
             }
         }
     }
@@ -191,11 +207,7 @@ fn way(
             let held = status.deployment.unwrap_or_default();
             let is_kept = match verdict {
                 Verdict::Unknown => {
-                    return Err(
-                        "has a system whose image is not known, so it cannot be compared with \
-                         the manifest; --reinstall overwrites it"
-                            .to_owned(),
-                    );
+                    return Err(Conflict::UnknownImage);
                 }
                 Verdict::Matches | Verdict::Pending(_) => true,
                 Verdict::None => state == "active" && machine.describes(&held.id),
@@ -221,7 +233,11 @@ fn way(
         other => {
             let last = if status.last_error.is_empty() { "" } else { ": " };
             let error = &status.last_error;
-            return Err(format!("is `{other}`, which an operator must resolve{last}{error}"));
+            return Err(Conflict::State {
+                other: other.to_string(),
+                last,
+                error: error.to_string(),
+            });
         }
     };
     steps.extend(deploy());

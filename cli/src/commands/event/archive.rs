@@ -31,6 +31,17 @@ const FRAME: [&str; 3] = ["{\"hash\":\"", "\",\"record\":", "}\n"];
 /// The fixed text around the reference to the last pruned event.
 const DROPPED_FRAME: [&str; 2] = ["{\"after\":\"", "\"}\n"];
 
+/// A line that is no exported event.
+#[derive(Debug, thiserror::Error)]
+enum LineError {
+    #[error("it is cut off, or not of the form {{\"hash\":\"…\",\"record\":{{…}}}}")]
+    Frame,
+    #[error("the hash cannot be read: {error}")]
+    Hash { error: hex::FromHexError },
+    #[error("the record cannot be read: {cause}")]
+    Record { cause: String },
+}
+
 /// The first line of a history that does not begin with revision 1.
 pub(super) fn dropped_line(dropped: &Witness) -> Vec<u8> {
     let [before, behind] = DROPPED_FRAME;
@@ -117,15 +128,15 @@ fn parse_dropped(line: &str) -> Option<Witness> {
     line.strip_prefix(before)?.strip_suffix(behind)?.parse().ok()
 }
 
-fn parse(line: &str) -> Result<Event, String> {
+fn parse(line: &str) -> Result<Event, LineError> {
     let [before, between, behind] = FRAME;
     let (hash, bytes) = line
         .strip_prefix(before)
         .and_then(|line| line.strip_suffix(behind)?.split_once(between))
-        .ok_or("it is cut off, or not of the form {\"hash\":\"…\",\"record\":{…}}")?;
-    let hash = hex::decode(hash).map_err(|error| format!("the hash cannot be read: {error}"))?;
+        .ok_or(LineError::Frame)?;
+    let hash = hex::decode(hash).map_err(|error| LineError::Hash { error })?;
     let record: Record = serde_json::from_str(bytes)
-        .map_err(|error| format!("the record cannot be read: {}", input::without_value(&error)))?;
+        .map_err(|error| LineError::Record { cause: input::without_value(&error) })?;
     Ok(Event {
         revision: record.revision,
         subject: record.subject,

@@ -11,6 +11,15 @@ use sha2::{Digest, Sha256};
 
 use super::record::Record;
 
+/// A malformed `HASH@REVISION`.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum CheckpointError {
+    #[error("`{text}` is not of the form HASH@REVISION")]
+    Form { text: String },
+    #[error("`{hash}` is not a SHA-256 hash: 64 hexadecimal digits")]
+    Hash { hash: String },
+}
+
 /// Verifies events in order, from the oldest retained one.
 #[derive(Debug, Default)]
 pub(crate) struct Chain {
@@ -195,14 +204,14 @@ impl fmt::Display for Witness {
 }
 
 impl std::str::FromStr for Witness {
-    type Err = String;
+    type Err = CheckpointError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("`{text}` is not of the form HASH@REVISION");
+    fn from_str(text: &str) -> Result<Self, CheckpointError> {
+        let wrong = || CheckpointError::Form { text: text.to_string() };
         let (hash, revision) = text.split_once('@').ok_or_else(wrong)?;
         let bytes = hex::decode(hash).map_err(|_| wrong())?;
         if bytes.len() != 32 {
-            return Err(format!("`{hash}` is not a SHA-256 hash: 64 hexadecimal digits"));
+            return Err(CheckpointError::Hash { hash: hash.to_string() });
         }
         // No event is at revision 0, so nothing would be compared.
         let revision: NonZeroU64 = revision.parse().map_err(|_| wrong())?;

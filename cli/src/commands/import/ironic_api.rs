@@ -10,6 +10,7 @@ use reqwest::{Client, ClientBuilder, Method, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
+use crate::commands::import::skip::Skip;
 use crate::failure::Failure;
 use crate::files::input;
 
@@ -20,6 +21,19 @@ const PAGE_SIZE: usize = 500;
 
 /// The timeout for the first response through the proxy of the environment.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A change that Ironic has not made.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ChangeError {
+    #[error("a conductor has locked it")]
+    Locked,
+    #[error("the login may only read")]
+    ReadOnly,
+    #[error("{0}")]
+    Status(StatusCode),
+    #[error("{}", chain(.0))]
+    Connection(reqwest::Error),
+}
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Source {
@@ -158,31 +172,31 @@ impl Ironic {
         .await
     }
 
-    pub(super) async fn node(&self, id: &str) -> Result<Value, String> {
-        self.get(&format!("/v1/nodes/{id}")).await.map_err(|it| it.message().to_owned())
+    pub(super) async fn node(&self, id: &str) -> Result<Value, Skip> {
+        self.get(&format!("/v1/nodes/{id}")).await.map_err(Skip::Failed)
     }
 
     /// Stops Ironic's power sync for a node, and keeps it from being scheduled.
-    pub(super) async fn set_maintenance(&self, node: &str, reason: &str) -> Result<(), String> {
+    pub(super) async fn set_maintenance(&self, node: &str, reason: &str) -> Result<(), Skip> {
         let path = format!("/v1/nodes/{node}/maintenance");
         let sent = self.change(Method::PUT, &path, json!({ "reason": reason })).await;
-        sent.map_err(|cause| format!("cannot put it into maintenance in Ironic: {cause}"))
+        sent.map_err(|cause| Skip::Maintenance { cause })
     }
 
-    pub(super) async fn set_extra(&self, node: &str, key: &str, value: &str) -> Result<(), String> {
+    pub(super) async fn set_extra(&self, node: &str, key: &str, value: &str) -> Result<(), Skip> {
         let patch = json!([{"op": "add", "path": format!("/extra/{key}"), "value": value}]);
         let sent = self.change(Method::PATCH, &format!("/v1/nodes/{node}"), patch).await;
-        sent.map_err(|cause| format!("cannot set extra.{key} in Ironic: {cause}"))
+        sent.map_err(|cause| Skip::Extra { key: key.to_string(), cause })
     }
 
-    async fn change(&self, method: Method, path: &str, body: Value) -> Result<(), String> {
+    async fn change(&self, method: Method, path: &str, body: Value) -> Result<(), ChangeError> {
         let request = self.request(method, path).header("content-type", "application/json");
         match request.body(body.to_string()).send().await.map(|it| it.status()) {
             Ok(status) if status.is_success() => Ok(()),
-            Ok(StatusCode::CONFLICT) => Err("a conductor has locked it".to_owned()),
-            Ok(StatusCode::FORBIDDEN) => Err("the login may only read".to_owned()),
-            Ok(status) => Err(status.to_string()),
-            Err(error) => Err(chain(&error.without_url())),
+            Ok(StatusCode::CONFLICT) => Err(ChangeError::Locked),
+            Ok(StatusCode::FORBIDDEN) => Err(ChangeError::ReadOnly),
+            Ok(status) => Err(ChangeError::Status(status)),
+            Err(error) => Err(ChangeError::Connection(error.without_url())),
         }
     }
 

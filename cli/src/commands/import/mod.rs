@@ -4,6 +4,7 @@ mod ironic;
 mod ironic_api;
 mod networks;
 mod selection;
+mod skip;
 mod takeover;
 
 use std::path::{Path, PathBuf};

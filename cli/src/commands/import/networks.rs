@@ -6,6 +6,7 @@ use bessemer_domain::model::site::settings::OFF;
 use bessemer_proto::v1;
 use serde_json::Value;
 
+use crate::commands::import::skip::Skip;
 use crate::commands::node::state;
 
 /// The network interface for a node that has `name` in Ironic.
@@ -16,11 +17,11 @@ pub(super) fn interface<'a>(
     name: &'a str,
     settings: &[v1::SiteSetting],
     lost: &mut Vec<String>,
-) -> Result<&'a str, String> {
+) -> Result<&'a str, Skip> {
     let Some(backend) = Backend::named(name) else {
         return match name {
             "" | "noop" => Ok("noop"),
-            _ => Err(format!("network_interface `{name}` is not supported; change it in Ironic")),
+            _ => Err(Skip::NetworkInterface { name: name.to_string() }),
         };
     };
     let key = backend.setting("url");
@@ -28,7 +29,7 @@ pub(super) fn interface<'a>(
         return Ok(name);
     }
     if backend.separates() {
-        return Err(format!("network_interface `{name}` needs the setting {key}; set that first"));
+        return Err(Skip::NetworkSetting { name: name.to_string(), key: key.to_string() });
     }
     lost.push(format!("network_interface `{name}`, because {key} is not set"));
     Ok("noop")
@@ -40,7 +41,7 @@ pub(super) async fn attach_vif(
     client: &Client,
     item: &Value,
     is_group: bool,
-) -> Result<bool, String> {
+) -> Result<bool, Skip> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let mut request = v1::AttachVifRequest::default();
     request.vif = text(&item["internal_info"]["tenant_vif_port_id"]);
@@ -49,14 +50,14 @@ pub(super) async fn attach_vif(
     }
     request.node = text(&item["node_uuid"]);
     let get = v1::GetNodeRequest { node: request.node.clone(), ..Default::default() };
-    let node = client.get_node(get).await.map_err(|error| error.to_string())?;
+    let node = client.get_node(get).await?;
     let network = node.status.as_ref().and_then(|status| status.network.as_ref());
     let lacks_it = network.is_some_and(|it| it.vifs.iter().all(|vif| vif.id != request.vif));
     if !lacks_it || state(&node) != "enroll" {
         return Ok(false);
     }
     *(if is_group { &mut request.portgroup } else { &mut request.port }) = text(&item["uuid"]);
-    client.attach_vif(request).await.map(|_| true).map_err(|error| error.to_string())
+    client.attach_vif(request).await.map(|_| true).map_err(Skip::from)
 }
 
 #[cfg(test)]
@@ -70,13 +71,15 @@ mod tests {
         neutron.value = "http://neutron".to_owned();
         let settings = [neutron];
         let mut lost = Vec::new();
-        assert_eq!(interface("neutron", &settings, &mut lost), Ok("neutron"));
-        assert_eq!(interface("flat", &settings, &mut lost), Ok("flat"));
-        assert!(interface("neutron", &[], &mut lost).unwrap_err().contains("neutron.url"));
+        assert_eq!(interface("neutron", &settings, &mut lost).ok(), Some("neutron"));
+        assert_eq!(interface("flat", &settings, &mut lost).ok(), Some("flat"));
+        assert!(
+            interface("neutron", &[], &mut lost).unwrap_err().to_string().contains("neutron.url")
+        );
         assert!(interface("ironic-networking", &settings, &mut lost).is_err());
         assert!(interface("vendor-fabric", &settings, &mut lost).is_err());
         assert!(lost.is_empty());
-        assert_eq!(interface("flat", &[], &mut lost), Ok("noop"));
+        assert_eq!(interface("flat", &[], &mut lost).ok(), Some("noop"));
         assert_eq!(lost.len(), 1);
     }
 }

@@ -8,6 +8,7 @@ use prost_types::Timestamp;
 use serde_json::{Value, json};
 
 use super::ironic::{has_mask, text};
+use crate::commands::import::skip::Skip;
 use crate::commands::node::state;
 use crate::files::inventory::node::{OPTIONAL, SAME, is_empty};
 use crate::output::json;
@@ -149,31 +150,31 @@ fn setting<'a>(node: &'a Value, path: &str) -> Option<&'a Value> {
 }
 
 /// Checks that Ironic has left the node alone since `copied` was read.
-pub(super) fn check_unchanged(copied: &Value, current: &Value) -> Result<(), String> {
+pub(super) fn check_unchanged(copied: &Value, current: &Value) -> Result<(), Skip> {
     if !is_marked(current) {
-        return Err("its maintenance in Ironic was ended or changed meanwhile".to_owned());
+        return Err(Skip::MaintenanceChanged);
     }
     let others = ["provision_state", "instance_uuid", "name", "protected", "retired"];
     match others.iter().chain(&SAME).chain(&OPTIONAL).find(|it| copied[it] != current[it]) {
-        Some(field) => Err(format!("its {field} has changed in Ironic meanwhile")),
+        Some(field) => Err(Skip::FieldChanged { field: field.to_string() }),
         None => Ok(()),
     }
 }
 
 /// Checks that the record here is still the one whose settings the takeover has kept.
-pub(super) fn check_unchanged_here(read: &v1::Node, current: &v1::Node) -> Result<(), String> {
+pub(super) fn check_unchanged_here(read: &v1::Node, current: &v1::Node) -> Result<(), Skip> {
     if (&read.spec, state(read), flags(read)) != (&current.spec, state(current), flags(current)) {
-        return Err("it was changed here meanwhile".to_owned());
+        return Err(Skip::ChangedHere);
     }
     Ok(())
 }
 
-pub(super) fn check_at_rest(item: &Value) -> Result<(), String> {
+pub(super) fn check_at_rest(item: &Value) -> Result<(), Skip> {
     if item["fault"] == "power failure" {
-        return Err("Ironic cannot reach its BMC, and would end the maintenance once it can".into());
+        return Err(Skip::PowerFailure);
     }
     if item["target_power_state"].is_string() {
-        return Err("Ironic is changing its power state".into());
+        return Err(Skip::PowerChanging);
     }
     Ok(())
 }
@@ -250,7 +251,7 @@ pub(super) fn check_choice(
     item: &Value,
     own: Option<&v1::Node>,
     prefer: Option<Prefer>,
-) -> Result<(), String> {
+) -> Result<(), Skip> {
     let there = text(item, "provision_state");
     let here = own.map_or_else(|| "unknown".to_owned(), |it| format!("`{}`", state(it)));
     let states = format!("it is {here} here and `{there}` in Ironic");
@@ -258,24 +259,20 @@ pub(super) fn check_choice(
         // Ironic's system, or the data that it has not erased, must not be handed out.
         let is_safe = |own| own == there || (own == "active" && there == "available");
         if !own.is_some_and(|it| is_safe(state(it))) {
-            return Err(format!("{states}; make the states equal, or use --prefer ironic"));
+            return Err(Skip::StatesDiffer { states: states.to_string() });
         }
-        return own.and_then(|it| claim_only_in_ironic(item, it)).map_or(Ok(()), |field| {
-            Err(format!(
-                "its `{field}` in Ironic would be lost; unset it there, or use --prefer ironic"
-            ))
-        });
+        return own
+            .and_then(|it| claim_only_in_ironic(item, it))
+            .map_or(Ok(()), |field| Err(Skip::WouldLose { field: field.to_string() }));
     }
     if let Some(doubt) = doubt(item, own).filter(|_| prefer.is_none()) {
-        return Err(format!(
-            "{doubt}; {states}. Check the machine, and name the record that is right with --prefer"
-        ));
+        return Err(Skip::Doubt { doubt: doubt.to_string(), states: states.to_string() });
     }
     own.map_or(Ok(()), |own| check_mergeable(item, own))
 }
 
 /// Checks that Ironic will not hand out a returned machine which this site has left in use.
-pub(super) fn check_returned(item: &Value, own: &v1::Node) -> Result<(), String> {
+pub(super) fn check_returned(item: &Value, own: &v1::Node) -> Result<(), Skip> {
     let there = text(item, "provision_state");
     let here = state(own);
     let has_other_instance = claim_only_in_ironic(item, own) == Some("instance_uuid");
@@ -283,14 +280,11 @@ pub(super) fn check_returned(item: &Value, own: &v1::Node) -> Result<(), String>
         return Ok(());
     }
     let instance = if has_other_instance { ", with another instance" } else { "" };
-    Err(format!(
-        "this site has returned it as `{here}`, and it is `{there}` in Ironic{instance}; unless \
-         Ironic has changed the machine since, correct its record there before it is overwritten"
-    ))
+    Err(Skip::Returned { here: here.to_string(), there: there.to_string(), instance })
 }
 
 /// Refuses to drop a flag, or to choose between two values of a setting that destroys data.
-fn check_mergeable(item: &Value, node: &v1::Node) -> Result<(), String> {
+fn check_mergeable(item: &Value, node: &v1::Node) -> Result<(), Skip> {
     let spec = node.spec.clone().unwrap_or_default();
     let properties = bessemer_wire::json::from_proto("", spec.properties.as_ref()).ok();
     let own = json!({"properties": properties, "automated_clean": spec.automated_clean});
@@ -298,7 +292,11 @@ fn check_mergeable(item: &Value, node: &v1::Node) -> Result<(), String> {
         if let Some((own, other)) = setting(&own, path).zip(setting(item, path))
             && own != other
         {
-            return Err(format!("{name} is {own} here and {other} in Ironic; make them equal"));
+            return Err(Skip::SettingDiffers {
+                name: name.to_string(),
+                own: own.to_string(),
+                other: other.to_string(),
+            });
         }
     }
     let state = text(item, "provision_state");
@@ -310,10 +308,7 @@ fn check_mergeable(item: &Value, node: &v1::Node) -> Result<(), String> {
             } else {
                 format!("extra.{SAVED_FLAGS}")
             };
-            return Err(format!(
-                "it is {flag} here, which Ironic's state `{state}` does not allow; if that state is \
-                 right, unset `{field}` here"
-            ));
+            return Err(Skip::Flag { flag: flag.to_string(), state: state.to_string(), field });
         }
     }
     Ok(())
@@ -341,7 +336,7 @@ mod tests {
     #[test]
     fn change_in_ironic_during_the_takeover_is_detected() {
         let copied = json!({"provision_state": "available", "maintenance": true, "maintenance_reason": REASON});
-        assert_eq!(check_unchanged(&copied, &copied), Ok(()));
+        check_unchanged(&copied, &copied).unwrap();
         for (field, value) in [
             ("maintenance", json!(false)),
             ("provision_state", json!("active")),
@@ -349,7 +344,7 @@ mod tests {
         ] {
             let mut current = copied.clone();
             current[field] = value;
-            assert!(check_unchanged(&copied, &current).unwrap_err().contains(field));
+            assert!(check_unchanged(&copied, &current).unwrap_err().to_string().contains(field));
         }
     }
 
@@ -362,8 +357,8 @@ mod tests {
             check_choice(&item, (!here.is_empty()).then_some(&own), prefer)
         };
         for here in ["", "active", "available", "manageable"] {
-            assert!(check(here, "available", None).unwrap_err().contains("--prefer"));
-            assert_eq!(check(here, "available", Some(Prefer::Ironic)), Ok(()));
+            assert!(check(here, "available", None).unwrap_err().to_string().contains("--prefer"));
+            check(here, "available", Some(Prefer::Ironic)).unwrap();
             assert_eq!(check(here, "active", Some(Prefer::Bessemer)).is_ok(), here == "active");
         }
     }
@@ -374,14 +369,19 @@ mod tests {
         for flag in ["protected", "retired"] {
             let refusal =
                 check_choice(&item, Some(&node(json!({flag: true}))), Some(Prefer::Ironic));
-            assert!(refusal.unwrap_err().contains(flag));
+            assert!(refusal.unwrap_err().to_string().contains(flag));
         }
     }
 
     #[test]
     fn conflicting_root_device_is_refused() {
         let with = |size: u32| json!({"properties": {"root_device": {"size": size}}});
-        assert_eq!(check_mergeable(&with(480), &node(with(480))), Ok(()));
-        assert!(check_mergeable(&with(960), &node(with(480))).unwrap_err().contains("root_device"));
+        check_mergeable(&with(480), &node(with(480))).unwrap();
+        assert!(
+            check_mergeable(&with(960), &node(with(480)))
+                .unwrap_err()
+                .to_string()
+                .contains("root_device")
+        );
     }
 }

@@ -10,7 +10,7 @@ use bessemer_proto::v1::{
 
 use super::fan_out::{NodeRequest, Verb};
 use super::order::Order;
-use crate::arguments::KeyValue;
+use crate::arguments::{ArgumentError, KeyValue};
 use crate::commands::image_argument::{ImageDigest, image_spec};
 use crate::commands::older_members;
 use crate::commands::partition_arguments::PartitionArguments;
@@ -168,9 +168,9 @@ pub(crate) struct DeploymentArguments {
 pub(super) struct RootDeviceHint(pub(super) String, pub(super) String);
 
 impl std::str::FromStr for RootDeviceHint {
-    type Err = String;
+    type Err = ArgumentError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ArgumentError> {
         let pair = KeyValue::split(text)?;
         Ok(Self(pair.0.to_owned(), pair.1.to_owned()))
     }

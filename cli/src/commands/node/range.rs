@@ -9,6 +9,23 @@ pub(super) const NAMES_MAX: usize = 100_000;
 /// Maximum length of a node name.
 const NAME_BYTES_MAX: usize = 255;
 
+/// A malformed range of names.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum RangeError {
+    #[error("has a `[` without its `]`")]
+    Unclosed,
+    #[error("has a `]` without its `[`")]
+    Unopened,
+    #[error("expands to more than {NAMES_MAX} names")]
+    TooMany,
+    #[error("expands to names of more than {NAME_BYTES_MAX} characters")]
+    TooLong,
+    #[error("has the range `{part}`, which goes backwards")]
+    Backwards { part: String },
+    #[error("has `{text}` between brackets, which is not a number such as 01")]
+    NoNumber { text: String },
+}
+
 /// One argument: `r[1-2]n[01,03-04]` stands for r1n01, r1n03, r1n04, r2n01 and so on. Numbers keep
 /// the width that the first one is written with.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,12 +42,12 @@ pub(crate) struct NodeRange {
 type Numbers = (RangeInclusive<u32>, usize);
 
 impl FromStr for NodeRange {
-    type Err = String;
+    type Err = RangeError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, RangeError> {
         let (mut groups, mut count, mut name_bytes, mut rest) = (Vec::new(), 1_usize, 0, text);
         while let Some((before, after)) = rest.split_once('[') {
-            let (inside, after) = after.split_once(']').ok_or("has a `[` without its `]`")?;
+            let (inside, after) = after.split_once(']').ok_or(RangeError::Unclosed)?;
             let numbers = inside.split(',').map(numbers).collect::<Result<Vec<_>, _>>()?;
             count = count.saturating_mul(
                 numbers.iter().map(|(range, _)| (range.end() - range.start()) as usize + 1).sum(),
@@ -41,13 +58,13 @@ impl FromStr for NodeRange {
             rest = after;
         }
         if rest.contains(']') {
-            return Err("has a `]` without its `[`".to_owned());
+            return Err(RangeError::Unopened);
         }
         if count > NAMES_MAX {
-            return Err(format!("expands to more than {NAMES_MAX} names"));
+            return Err(RangeError::TooMany);
         }
         if !groups.is_empty() && name_bytes + rest.len() > NAME_BYTES_MAX {
-            return Err(format!("expands to names of more than {NAME_BYTES_MAX} characters"));
+            return Err(RangeError::TooLong);
         }
         Ok(Self { groups, rest: rest.to_owned(), count })
     }
@@ -77,18 +94,18 @@ impl NodeRange {
 }
 
 /// One item between brackets: `01-40` or `50`.
-fn numbers(part: &str) -> Result<Numbers, String> {
+fn numbers(part: &str) -> Result<Numbers, RangeError> {
     let (first, last) = part.split_once('-').unwrap_or((part, part));
     let (from, to) = (number(first)?, number(last)?);
     if from > to {
-        return Err(format!("has the range `{part}`, which goes backwards"));
+        return Err(RangeError::Backwards { part: part.to_string() });
     }
     Ok((from..=to, first.len()))
 }
 
-fn number(text: &str) -> Result<u32, String> {
+fn number(text: &str) -> Result<u32, RangeError> {
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let wrong = || format!("has `{text}` between brackets, which is not a number such as 01");
+    let wrong = || RangeError::NoNumber { text: text.to_string() };
     if is_number { text.parse().map_err(|_| wrong()) } else { Err(wrong()) }
 }
 
@@ -135,7 +152,7 @@ mod tests {
         ];
         for (text, wrong) in cases {
             let said = text.parse::<NodeRange>().unwrap_err();
-            assert!(said.contains(wrong), "{text}: {said}");
+            assert!(said.to_string().contains(wrong), "{text}: {said}");
         }
     }
 }

@@ -189,7 +189,7 @@ fn json_file(path: &Path) -> Result<Option<Struct>, Failure> {
 
 fn parsed<T: serde::de::DeserializeOwned>(path: &Path, bytes: &[u8]) -> Result<T, Failure> {
     let text = bessemer_runtime::text::decode(bytes).map_err(|error| error.to_string());
-    text.and_then(|text| input::yaml::parse(&text))
+    text.and_then(|text| input::yaml::parse(&text).map_err(|it| it.to_string()))
         .map_err(|reason| Failure::refused(format!("{} is invalid: {reason}", path.display())))
 }
 

@@ -8,16 +8,31 @@ use serde_json::Value;
 use super::spelled::{Shape, Spelled};
 use super::without_value;
 
+/// A text that is not one document of the expected shape.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum DocumentError {
+    #[error("it has {count} documents, not one")]
+    Several { count: usize },
+    #[error("{path}: {reason}")]
+    Field { path: String, reason: String },
+    #[error("{0}")]
+    Syntax(String),
+}
+
 /// One document.
-pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    let mut documents = documents(text).map_err(|(_, reason)| reason)?;
+pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, DocumentError> {
+    let mut documents = documents(text).map_err(|(_, reason)| DocumentError::Syntax(reason))?;
     documents.retain(|document| !document.is_null());
     if documents.len() > 1 {
-        return Err(format!("it has {} documents, not one", documents.len()));
+        return Err(DocumentError::Several { count: documents.len() });
     }
     serde_path_to_error::deserialize(documents.pop().unwrap_or_default()).map_err(|error| {
         let reason = without_value(error.inner());
-        if error.path().iter().len() == 0 { reason } else { format!("{}: {reason}", error.path()) }
+        if error.path().iter().len() == 0 {
+            DocumentError::Syntax(reason)
+        } else {
+            DocumentError::Field { path: error.path().to_string(), reason }
+        }
     })
 }
 
@@ -118,7 +133,7 @@ mod tests {
     #[test]
     fn rejects_duplicate_key() {
         for text in ["a: 1\nb: 2\na: 3", r#"{"a": 1, "a": 2}"#] {
-            assert!(parse::<Value>(text).unwrap_err().contains("duplicate"), "{text}");
+            assert!(parse::<Value>(text).unwrap_err().to_string().contains("duplicate"), "{text}");
         }
     }
 

@@ -64,16 +64,13 @@ impl fmt::Display for Field {
 pub(crate) struct Choice(Field, String);
 
 impl FromStr for Choice {
-    type Err = String;
+    type Err = InvalidColumn;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, InvalidColumn> {
         let parse = |(field, header): (&str, &str)| {
             Some(Self(Field::from_str(field, true).ok()?, header.to_owned()))
         };
-        text.split_once('=').and_then(parse).ok_or_else(|| {
-            let fields: Vec<_> = Field::value_variants().iter().map(Field::to_string).collect();
-            format!("expected FIELD=HEADER, with one of the fields {}", fields.join(", "))
-        })
+        text.split_once('=').and_then(parse).ok_or(InvalidColumn)
     }
 }
 
@@ -232,4 +229,13 @@ pub(super) fn check_options(
     }
     let missing = options.columns.iter().map(|it| &it.1).find(is_missing);
     missing.map_or(Ok(()), |name| Err(Unreadable::NoColumn(name.clone())))
+}
+
+/// A malformed `FIELD=HEADER`.
+#[derive(Debug, thiserror::Error)]
+#[error("expected FIELD=HEADER, with one of the fields {}", field_names())]
+pub(crate) struct InvalidColumn;
+
+fn field_names() -> String {
+    Field::value_variants().iter().map(Field::to_string).collect::<Vec<_>>().join(", ")
 }

@@ -1,5 +1,6 @@
 //! Turns one entry of an inventory into a request.
 
+use bessemer_domain::Invalid;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_proto::v1::{CreateNodeRequest, PortSpec};
@@ -7,7 +8,7 @@ use bessemer_wire::spec::{name_from_proto, node_name_for};
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
-use super::node::{self, is_empty, text};
+use super::node::{self, RecordError, is_empty, text};
 use super::{Options, bmc, foreign};
 use crate::files::input::boolean;
 
@@ -75,7 +76,8 @@ pub(crate) fn machine(entry: Value, options: &Options) -> Machine {
             .filter(|(key, value)| !is_known(key, value) && !is_empty(value))
             .map(|(key, _)| key.clone()),
     );
-    request.spec = node::spec(&node.into(), lost).map_err(|problem| problems.push(problem)).ok();
+    request.spec =
+        node::spec(&node.into(), lost).map_err(|problem| problems.push(problem.to_string())).ok();
     machine
 }
 
@@ -138,7 +140,7 @@ impl Machine {
             let checked = node::message(&kept, &PORT_FIELDS).and_then(|fields| {
                 let spec = PortSpec { address: address.to_owned(), ..fields };
                 bessemer_wire::port::spec_from_proto(NodeId::new(Uuid::nil()), &spec)
-                    .map_err(|it| format!("{} {}", it.field, it.reason))?;
+                    .map_err(|it| RecordError::Field(Invalid { value: String::new(), ..it }))?;
                 Ok(spec)
             });
             match checked {

@@ -1,11 +1,12 @@
 //! A node in the form of Ironic's API, which its inventory files share. Pure.
 
+use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{HardwareType, implementations};
 use bessemer_proto::v1::NodeSpec;
 use prost::{Message, Name};
 use serde_json::{Map, Value, json};
 
-use crate::output::from_json;
+use crate::output::{MessageError, from_json};
 
 /// Fields that have the same name and meaning here.
 pub(crate) const SAME: [&str; 13] = [
@@ -28,6 +29,17 @@ pub(crate) const SAME: [&str; 13] = [
 pub(crate) const OPTIONAL: [&str; 5] =
     ["deploy_interface", "boot_interface", "instance_info", "target_raid_config", "network_data"];
 
+/// A record in Ironic's form that cannot be used. No text has a secret.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RecordError {
+    #[error("driver `{driver}` is not one of: {known}")]
+    Driver { driver: String, known: String },
+    #[error("{}", crate::files::input::without_value(.0))]
+    Shape(MessageError),
+    #[error("{}", bessemer_wire::redact::text(&.0.to_string()))]
+    Field(Invalid),
+}
+
 pub(crate) fn is_empty(value: &Value) -> bool {
     value.is_null() || *value == json!({}) || *value == json!([]) || *value == ""
 }
@@ -41,27 +53,25 @@ pub(super) fn text(value: &Value) -> String {
 pub(crate) fn message<M: Message + Name + Default>(
     item: &Value,
     fields: &[&str],
-) -> Result<M, String> {
+) -> Result<M, RecordError> {
     let given = fields
         .iter()
         .filter(|field| !is_empty(&item[**field]))
         .map(|field| (field.replace("_uuid", "_id"), item[*field].clone()));
-    from_json(Value::Object(given.collect::<Map<_, _>>()))
-        .map_err(|error| crate::files::input::without_value(&error))
+    from_json(Value::Object(given.collect::<Map<_, _>>())).map_err(RecordError::Shape)
 }
 
 /// The node's spec. What does not carry over is added to `lost`.
-pub(crate) fn spec(node: &Value, lost: &mut Vec<String>) -> Result<NodeSpec, String> {
+pub(crate) fn spec(node: &Value, lost: &mut Vec<String>) -> Result<NodeSpec, RecordError> {
     let driver = node["driver"].as_str().unwrap_or_default();
     let Some(driver) = HardwareType::named_in_ironic(driver).map(HardwareType::as_str) else {
         let names: Vec<_> = HardwareType::ALL.iter().map(|it| it.as_str()).collect();
-        return Err(format!("driver `{driver}` is not one of: {}", names.join(", ")));
+        return Err(RecordError::Driver { driver: driver.to_string(), known: names.join(", ") });
     };
     let checked = |fields: &[&str]| {
         let spec = NodeSpec { driver: driver.to_owned(), ..message(node, fields)? };
-        bessemer_wire::spec::from_proto(Some(&spec))
-            .map_err(|invalid| bessemer_wire::redact::text(&invalid.to_string()))?;
-        Ok::<_, String>(spec)
+        bessemer_wire::spec::from_proto(Some(&spec)).map_err(RecordError::Field)?;
+        Ok::<_, RecordError>(spec)
     };
     let (mut fields, mut spec) = (SAME.to_vec(), checked(&SAME)?);
     for field in OPTIONAL {
@@ -70,7 +80,7 @@ pub(crate) fn spec(node: &Value, lost: &mut Vec<String>) -> Result<NodeSpec, Str
                 fields.push(field);
                 spec = with;
             }
-            Err(reason) => lost.push(reason),
+            Err(reason) => lost.push(reason.to_string()),
         }
     }
     for (field, name) in node

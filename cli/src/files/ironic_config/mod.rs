@@ -15,9 +15,28 @@ const OPTIONS: &str = include_str!("ironic_options.tsv");
 const BOOT_SECONDS: &str = "boot_seconds";
 const BOOT_SECONDS_MAX: i64 = 86_400;
 
+/// A line or a value of `ironic.conf` that cannot be translated.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum OptionError {
+    #[error("it has no counterpart")]
+    Unknown,
+    #[error("{note}")]
+    Unsupported { note: &'static str },
+    #[error("line {number} is not an option of a [section]")]
+    Line { number: usize },
+    #[error("its value refers to another option")]
+    Reference,
+    #[error("its value is not a whole number")]
+    NoNumber,
+    #[error("its value is neither true nor false")]
+    NoFlag,
+    #[error("power_sync.tries must be at least 1")]
+    NoTries,
+}
+
 /// The values by section and option, as oslo.config reads them: the last one counts, and an
 /// indented line continues it.
-pub(crate) fn options(text: &str) -> Result<BTreeMap<(String, String), String>, String> {
+pub(crate) fn options(text: &str) -> Result<BTreeMap<(String, String), String>, OptionError> {
     let (mut found, mut section, mut last) = (BTreeMap::<_, String>::new(), None, None);
     for (line, number) in text.lines().zip(1..) {
         let content = line.trim();
@@ -38,7 +57,7 @@ pub(crate) fn options(text: &str) -> Result<BTreeMap<(String, String), String>, 
             let ((option, value), section) = content
                 .split_once(['=', ':'])
                 .zip(section.clone())
-                .ok_or_else(|| format!("line {number} is not an option of a [section]"))?;
+                .ok_or_else(|| OptionError::Line { number })?;
             let key = (section, option.trim().to_owned());
             found.insert(key.clone(), value.trim().trim_matches(['"', '\'']).to_owned());
             last = Some(key);
@@ -58,11 +77,11 @@ pub(crate) fn translate(
             .into_iter()
             .find_map(|option| rows.iter().find(|row| row[..2] == [section.as_str(), option]));
         let translated = match row.map(Vec::as_slice) {
-            Some([_, _, "-", .., note]) => Err((*note).to_owned()),
+            Some([_, _, "-", .., note]) => Err(OptionError::Unsupported { note }),
             Some([_, _, names, key, conversion, ..]) => converted(value, conversion)
                 .and_then(|value| accepted(key, value, &mut left_out))
                 .map(|value| (*names, *key, value)),
-            _ => Err("it has no counterpart".to_owned()),
+            _ => Err(OptionError::Unknown),
         };
         match translated {
             Ok((names, key, value)) => names
@@ -83,24 +102,19 @@ pub(crate) fn translate(
     (files, left_out)
 }
 
-fn converted(text: &str, conversion: &str) -> Result<Value, String> {
+fn converted(text: &str, conversion: &str) -> Result<Value, OptionError> {
     if text.contains('$') {
-        return Err("its value refers to another option".to_owned());
+        return Err(OptionError::Reference);
     }
     match conversion {
-        "integer" => text
-            .parse()
-            .map(Value::Integer)
-            .map_err(|_| "its value is not a whole number".to_owned()),
+        "integer" => text.parse().map(Value::Integer).map_err(|_| OptionError::NoNumber),
         "boolean" => {
             let word = match text {
                 "1" => "true",
                 "0" => "false",
                 word => word,
             };
-            input::boolean(&word.into())
-                .map(Value::Boolean)
-                .ok_or_else(|| "its value is neither true nor false".to_owned())
+            input::boolean(&word.into()).map(Value::Boolean).ok_or_else(|| OptionError::NoFlag)
         }
         "list" => Ok(text
             .split(',')
@@ -113,9 +127,9 @@ fn converted(text: &str, conversion: &str) -> Result<Value, String> {
 }
 
 /// Refuses the values that the same key does not take here.
-fn accepted(key: &str, mut value: Value, left_out: &mut Vec<String>) -> Result<Value, String> {
+fn accepted(key: &str, mut value: Value, left_out: &mut Vec<String>) -> Result<Value, OptionError> {
     if key == "power_sync.tries" && value.as_integer() < Some(1) {
-        return Err("power_sync.tries must be at least 1".to_owned());
+        return Err(OptionError::NoTries);
     }
     // Ironic has no limit at 0.
     if key == BOOT_SECONDS
@@ -181,7 +195,10 @@ mod tests {
             matches!(&left_out[..], [only] if only.starts_with("[database] connection: ") && !only.contains("hunter2")),
             "{left_out:?}"
         );
-        assert_eq!(options("a = 1").unwrap_err(), "line 1 is not an option of a [section]");
+        assert_eq!(
+            options("a = 1").unwrap_err().to_string(),
+            "line 1 is not an option of a [section]"
+        );
     }
 
     #[test]

@@ -455,9 +455,9 @@ fn document(manifest: &Manifest, key: &str, bytes: &[u8]) -> Result<Struct, Fail
     {
         return Ok(to_struct(object));
     }
-    let object = text::decode(bytes)
-        .map_err(|error| error.to_string())
-        .and_then(|text| yaml::parse::<Option<Map<String, Value>>>(&text));
+    let object = text::decode(bytes).map_err(|error| error.to_string()).and_then(|text| {
+        yaml::parse::<Option<Map<String, Value>>>(&text).map_err(|it| it.to_string())
+    });
     let object = object
         .map_err(|error| manifest.refused(&format!("{key} is neither YAML nor JSON: {error}")))?;
     Ok(to_struct(&object.unwrap_or_default()))

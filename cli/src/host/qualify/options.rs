@@ -9,7 +9,7 @@ use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::site::settings;
 
 use super::report::Level;
-use crate::arguments::{KeyValue, read_object};
+use crate::arguments::{ArgumentError, KeyValue, read_object};
 use crate::commands::bmc::driver_info;
 use crate::failure::Failure;
 use crate::host::ramdisk;
@@ -62,7 +62,7 @@ pub(crate) struct Qualify {
     pub(super) archive: Option<PathBuf>,
 }
 
-fn with_text(text: &str) -> Result<(KeyValue, String), String> {
+fn with_text(text: &str) -> Result<(KeyValue, String), ArgumentError> {
     Ok((text.parse()?, text.to_owned()))
 }
 
@@ -111,10 +111,10 @@ impl Qualify {
         (value.starts_with('@') || key == "console_ssh_hostkey").then_some(value)
     }
 
-    fn read_network_data(&self) -> Result<JsonMap, String> {
+    fn read_network_data(&self) -> Result<JsonMap, ArgumentError> {
         let file = self.network_data.as_ref().map(|it| read_object(&it.to_string_lossy()));
         let data = bessemer_wire::json::from_proto("network_data", file.transpose()?.as_ref());
-        data.and_then(|data| StaticNetwork::read(&data).map(|_| data)).map_err(|it| it.to_string())
+        data.and_then(|data| StaticNetwork::read(&data).map(|_| data)).map_err(ArgumentError::Field)
     }
 
     fn check(&self) -> Result<(), Failure> {

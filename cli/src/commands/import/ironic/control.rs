@@ -8,6 +8,7 @@ use futures::{StreamExt, stream};
 use serde_json::Value;
 
 use super::{AT_ONCE, Outcome, Run, is_observed, records, text};
+use crate::commands::import::skip::Skip;
 use crate::commands::import::takeover;
 use crate::failure::Failure;
 use crate::output::{escaped, print};
@@ -39,18 +40,17 @@ impl Run<'_> {
             if is_stopped && is_controlled {
                 self.report("node", &item, Ok(false))?;
             } else if takeover::is_marked(&item) && !self.take_over {
-                self.skip_marked(&item, "a takeover has put it into maintenance in Ironic").await?;
+                self.skip_marked(&item, Skip::Marked).await?;
             } else if is_controlled && is_in_pilot {
-                let reason = "both Ironic and this site control it; if Ironic's record is the \
-                              current one, set driver_info.observe_only=true here first";
-                self.report("node", &item, Err(reason.to_owned()))?;
+                let reason = Skip::TwoControllers;
+                self.report("node", &item, Err(reason))?;
             } else if takeover::was_taken_over(&item)
                 && let Some(own) = observed.get(&text(&item, "uuid")).filter(|_| !self.take_over)
             {
                 self.report("node", &item, takeover::check_returned(&item, own).map(|()| false))?;
             } else if takeover::was_taken_over(&item) && !self.is_pilot() {
-                let reason = "it was taken over before; use --observe-only or --take-over";
-                self.report("node", &item, Err(reason.to_owned()))?;
+                let reason = Skip::TakenOver;
+                self.report("node", &item, Err(reason))?;
             } else {
                 admitted.push(item);
             }
@@ -95,11 +95,11 @@ impl Run<'_> {
                 takeover::keep_flags(&mut item, own);
             }
             match (result, marked) {
-                (Err(cause), Some(marked)) => self.skip_marked(marked, &cause).await?,
+                (Err(cause), Some(marked)) => self.skip_marked(marked, cause).await?,
                 (Err(cause), None) => self.report("node", &item, Err(cause))?,
                 _ if self.dry_run => print(&format!("would take over node {name}\n"))?,
                 (_, None) => {
-                    self.report("node", &item, Err("Ironic does not show the maintenance".into()))?;
+                    self.report("node", &item, Err(Skip::NotMarked))?;
                 }
                 (Ok(wanted), _) if keeps_record => {
                     let updated = records::set_login(&self.session.client, wanted).await;
@@ -111,7 +111,7 @@ impl Run<'_> {
         Ok(stopped)
     }
 
-    async fn stop_node(&self, item: &Value, selected: &[Value]) -> Result<(), String> {
+    async fn stop_node(&self, item: &Value, selected: &[Value]) -> Result<(), Skip> {
         let client = &self.session.client;
         let id = text(item, "uuid");
         let own = self.replaced.get(&id);
@@ -131,9 +131,9 @@ impl Run<'_> {
     }
 
     /// Returns the name and spec that the node will get.
-    fn check_takeover(&self, item: &Value) -> Result<v1::CreateNodeRequest, String> {
+    fn check_takeover(&self, item: &Value) -> Result<v1::CreateNodeRequest, Skip> {
         if !self.selection.selector_matches(item) {
-            return Err("it no longer matches --select".to_owned());
+            return Err(Skip::Deselected);
         }
         takeover::check_at_rest(item)?;
         takeover::check_choice(item, self.replaced.get(&text(item, "uuid")), self.prefer)?;
@@ -155,13 +155,13 @@ impl Run<'_> {
                 let own = records::get(client, &id).await?;
                 takeover::check_unchanged_here(read, &own)?;
                 let wanted = self.request(&item, &mut Vec::new())?;
-                records::reset(client, &own, &item, wanted).await.map_err(|it| it.to_string())?;
+                records::reset(client, &own, &item, wanted).await?;
                 let deleted = records::delete_other_ports(client, &id, ports_and_groups).await;
-                deleted.map_err(|it| it.to_string())
+                deleted.map_err(Skip::from)
             };
             match Box::pin(reset).await {
                 Ok(()) => ready.push(item.clone()),
-                Err(cause) => self.skip_marked(&item, &cause).await?,
+                Err(cause) => self.skip_marked(&item, cause).await?,
             }
         }
         Ok(ready)
@@ -189,7 +189,7 @@ impl Run<'_> {
         };
         let node = match finish.await {
             Ok(node) => node,
-            Err(cause) => return self.skip_marked(item, &cause).await,
+            Err(cause) => return self.skip_marked(item, cause).await,
         };
         let name = Self::name(item);
         for warning in node.status.iter().flat_map(|it| &it.warnings) {
@@ -199,7 +199,7 @@ impl Run<'_> {
     }
 
     /// Reports a node that a takeover has put into maintenance, and which system controls it.
-    async fn skip_marked(&self, item: &Value, cause: &str) -> Result<(), Failure> {
+    async fn skip_marked(&self, item: &Value, cause: Skip) -> Result<(), Failure> {
         let request = message!(v1::GetNodeRequest { node: text(item, "uuid") });
         let control = match Box::pin(self.session.client.get_node(request)).await {
             Ok(node) if !is_observed(&node) => {
@@ -211,6 +211,6 @@ impl Run<'_> {
             }
             Err(_) => "It is in maintenance in Ironic; repeat the command".to_owned(),
         };
-        self.report("node", item, Err(format!("{cause}. {control}")))
+        self.report("node", item, Err(Skip::WhileMarked { cause: Box::new(cause), control }))
     }
 }

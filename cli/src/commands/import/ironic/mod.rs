@@ -19,6 +19,7 @@ use serde_json::{Map, Value};
 use super::ironic_api::{Ironic, Source};
 use super::selection::Selection;
 use super::{networks, takeover};
+use crate::commands::import::skip::Skip;
 use crate::commands::node::wait::{POLL_INTERVAL, follow};
 use crate::commands::node::{label, state};
 use crate::failure::Failure;
@@ -82,7 +83,7 @@ pub(crate) struct Import {
 }
 
 /// Whether something was changed, or why the item is skipped.
-type Outcome = Result<bool, String>;
+type Outcome = Result<bool, Skip>;
 
 struct Run<'a> {
     session: &'a Session,
@@ -128,7 +129,7 @@ impl Import {
         let passwords = self.passwords.as_ref().map(|path| {
             let parsed = input::file_or_stdin(path, input::MANIFEST_BYTES_MAX)
                 .map_err(|error| error.to_string())
-                .and_then(|text| yaml::parse(&text));
+                .and_then(|text| yaml::parse(&text).map_err(|it| it.to_string()));
             parsed.map_err(|reason| {
                 Failure::refused(format!("--passwords {}: {reason}", path.display()))
             })
@@ -256,7 +257,7 @@ impl Run<'_> {
                         self.lost(kind, item, "it has no node")?;
                         continue;
                     }
-                    node if !ids.contains(&node) => Err("its node is skipped".to_owned()),
+                    node if !ids.contains(&node) => Err(Skip::Node),
                     node if Box::pin(self.replaces_another(kind, item, &node)).await => {
                         self.lost(kind, item, "it replaces another; --take-over copies it")?;
                         continue;
@@ -265,7 +266,7 @@ impl Run<'_> {
                         .await
                         .inspect_err(|_| incomplete.extend([node])),
                 };
-                if outcome == Ok(true) && !is_empty(&item["candidate_nodes"]) {
+                if matches!(outcome, Ok(true)) && !is_empty(&item["candidate_nodes"]) {
                     self.lost(kind, item, "candidate_nodes")?;
                 }
                 self.report(kind, item, outcome)?;
@@ -277,18 +278,16 @@ impl Run<'_> {
                 let outcome =
                     networks::attach_vif(&self.session.client, item, kind == "port group").await;
                 incomplete.extend(outcome.is_err().then(|| text(item, "node_uuid")));
-                if outcome != Ok(false) {
+                if !matches!(outcome, Ok(false)) {
                     self.report(&format!("VIF of {kind}"), item, outcome)?;
                 }
             }
         }
         let finish = async |(item, is_new): (&Value, bool)| {
             let outcome = if incomplete.contains(&text(item, "uuid")) {
-                Err("one of its ports, a VIF or its allocation is skipped".to_owned())
+                Err(Skip::Part)
             } else {
-                Box::pin(self.reach_state(item))
-                    .await
-                    .map_err(|failure| failure.message().to_owned())
+                Box::pin(self.reach_state(item)).await.map_err(Skip::Failed)
             };
             if self.take_over {
                 let [(_, groups), (_, ports), _] = parts;
@@ -345,13 +344,9 @@ impl Run<'_> {
         match get.await {
             Ok(_) => Ok(false),
             Err(Error::Refused(refusal)) if refusal.code == tonic::Code::NotFound => {
-                if self.dry_run {
-                    Ok(true)
-                } else {
-                    create.await.map(|_| true).map_err(|error| error.to_string())
-                }
+                if self.dry_run { Ok(true) } else { create.await.map(|_| true).map_err(Skip::from) }
             }
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -384,7 +379,7 @@ impl Run<'_> {
             if own.is_some() {
                 return Ok(false);
             }
-            return Err("Ironic masks secrets in its steps; create it by hand".to_owned());
+            return Err(Skip::MaskedSteps);
         }
         let mut steps: Vec<_> = item["steps"].as_array().into_iter().flatten().collect();
         steps.sort_by_key(|step| step["order"].as_u64());
@@ -402,10 +397,10 @@ impl Run<'_> {
             ..message(item, &["name", "description", "traits", "owner", "extra", "public"])?
         };
         let steps_of = |spec| bessemer_wire::template::spec_from_proto(spec).map(|it| it.steps);
-        let steps = steps_of(Some(&spec)).map_err(|invalid| invalid.to_string())?;
+        let steps = steps_of(Some(&spec))?;
         if own.as_ref().is_some_and(|own| steps_of(own.spec.as_ref()) != Ok(steps)) {
             self.lost(&kind.replace('_', " "), item, "its steps, which differ from those here")
-                .map_err(|it| it.message().to_owned())?;
+                .map_err(Skip::Failed)?;
         }
         let (client, id) = (&self.session.client, text(item, "uuid"));
         let request =
@@ -423,9 +418,7 @@ impl Run<'_> {
                 Box::pin(records::node_of(&self.session.client, kind, text(item, "uuid"))).await
             && other != node
         {
-            return Err(format!(
-                "the {kind} belongs to node {other} here; delete it here, or select that node too"
-            ));
+            return Err(Skip::OfAnotherNode { kind: kind.to_string(), other });
         }
         let (client, id, command_id) = (&self.session.client, text(item, "uuid"), String::new());
         match kind {
@@ -504,21 +497,15 @@ impl Run<'_> {
         Box::pin(self.ensure(get(), client.create_node(request))).await
     }
 
-    fn request(
-        &self,
-        item: &Value,
-        lost: &mut Vec<String>,
-    ) -> Result<v1::CreateNodeRequest, String> {
+    fn request(&self, item: &Value, lost: &mut Vec<String>) -> Result<v1::CreateNodeRequest, Skip> {
         let id = text(item, "uuid");
         let state = text(item, "provision_state");
         if !["enroll", "manageable", "available", "active"].contains(&state.as_str()) {
-            return Err(format!(
-                "it is `{state}`; bring it to enroll, manageable, available or active in Ironic"
-            ));
+            return Err(Skip::State { state });
         }
         if item["storage_interface"] == "cinder" {
             let remedy = "keep it in Ironic, or set `noop` there";
-            return Err(format!("it needs storage_interface `cinder`; {remedy}"));
+            return Err(Skip::Cinder { remedy });
         }
         let network = text(item, "network_interface");
         let network = networks::interface(&network, &self.settings, lost)?;
@@ -563,7 +550,7 @@ impl Run<'_> {
     }
 
     /// Gives a node whose login may be wrong the secrets of this run.
-    async fn correct_passwords(&self, item: &Value, node: &v1::Node) -> Result<(), String> {
+    async fn correct_passwords(&self, item: &Value, node: &v1::Node) -> Result<(), Skip> {
         let mut unmasked = item.clone();
         let has_failed = state(node) == "enroll"
             && node.status.as_ref().is_some_and(|status| !status.last_error.is_empty());
@@ -591,7 +578,7 @@ impl Run<'_> {
             update_mask,
             ..Default::default()
         };
-        self.session.client.update_node(request).await.map(drop).map_err(|error| error.to_string())
+        self.session.client.update_node(request).await.map(drop).map_err(Skip::from)
     }
 
     fn may_replace_user(&self, key: &str) -> bool {
@@ -600,7 +587,7 @@ impl Run<'_> {
         (self.observe_only || self.take_over || is_site_observed) && key.ends_with("_username")
     }
 
-    fn unmask(&self, node: &mut Value) -> Result<(), String> {
+    fn unmask(&self, node: &mut Value) -> Result<(), Skip> {
         let given: Vec<_> = [text(node, "uuid"), text(node, "name"), "*".to_owned()]
             .iter()
             .filter_map(|key| self.passwords.get(key))
@@ -632,7 +619,7 @@ impl Run<'_> {
             });
             *value = match secret
                 .filter(|secret| !secret.is_null())
-                .ok_or_else(|| format!("Ironic masks driver_info.{key}; give it in --passwords"))?
+                .ok_or_else(|| Skip::MaskedSecret { key: key.to_string() })?
             {
                 scalar @ (Value::Number(_) | Value::Bool(_)) => scalar.to_string().into(),
                 other => other.clone(),
@@ -688,7 +675,7 @@ impl Run<'_> {
                 id.clone(),
             )
             .await
-            .map_err(Failure::failed)?;
+            .map_err(|it| Failure::failed(it.to_string()))?;
         }
         if ["manageable", "active"].contains(&target.as_str()) && state(&node) == "enroll" {
             let stays = |failure: Failure| {
@@ -777,7 +764,8 @@ impl Run<'_> {
                 let update_mask = Some(prost_types::FieldMask {
                     paths: fields.iter().map(|field| format!("spec.{field}")).collect(),
                 });
-                let spec = Some(message(item, &fields).map_err(Failure::failed)?);
+                let spec =
+                    Some(message(item, &fields).map_err(|it| Failure::failed(it.to_string()))?);
                 node = client
                     .update_node(v1::UpdateNodeRequest {
                         node: id.clone(),

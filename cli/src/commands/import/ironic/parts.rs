@@ -3,13 +3,17 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_client::{Error, Refusal};
+use bessemer_domain::Cause;
 use bessemer_proto::{message, v1};
+use bessemer_text::legacy;
 use prost_types::FieldMask;
 use serde_json::Value;
 use uuid::Uuid;
 
 use super::{Outcome, PORT, PORTGROUP, Run, is_observed, records, text};
 use crate::arguments::to_struct;
+use crate::commands::import::skip::Skip;
 use crate::failure::Failure;
 use crate::files::inventory::node;
 
@@ -37,9 +41,9 @@ impl Run<'_> {
         }
         match self.part_of_node(kind, &ids.apply(item), node.clone()).await {
             Ok(false) => self.refresh(kind, &ids.apply(item)).await.map(|()| false),
-            Err(cause) if self.take_over && cause.contains("ids are not reused") => {
+            Err(Skip::Cluster(Error::Refused(it))) if self.take_over && is_id_used(&it) => {
                 ids.0.insert(text(item, "uuid"), Uuid::now_v7().to_string());
-                self.lost(kind, item, "its UUID").map_err(|it| it.message().to_owned())?;
+                self.lost(kind, item, "its UUID").map_err(Skip::Failed)?;
                 self.part_of_node(kind, &ids.apply(item), node).await
             }
             outcome => outcome,
@@ -97,7 +101,7 @@ impl Run<'_> {
         node: &Value,
         groups: &[Value],
         ports: &[Value],
-    ) -> Result<(), String> {
+    ) -> Result<(), Skip> {
         let id = text(node, "uuid");
         let of_node = |items: &[Value]| -> BTreeMap<_, _> {
             let items = items.iter().filter(|it| it["node_uuid"] == id);
@@ -105,15 +109,15 @@ impl Run<'_> {
         };
         for (key, since, copied) in [("portgroups", 23, groups), ("ports", 1, ports)] {
             let current = self.ironic.list(&format!("{key}/detail?node={id}"), key, since).await;
-            if of_node(&current.map_err(|it| it.message().to_owned())?) != of_node(copied) {
-                return Err(format!("its {key} have changed in Ironic meanwhile"));
+            if of_node(&current.map_err(Skip::Failed)?) != of_node(copied) {
+                return Err(Skip::PartsChanged { key });
             }
         }
         Ok(())
     }
 
     /// Names are unique in Ironic, so an observed node's allocation with this one is out of date.
-    async fn free_allocation_name(&self, item: &Value) -> Result<(), String> {
+    async fn free_allocation_name(&self, item: &Value) -> Result<(), Skip> {
         let client = &self.session.client;
         let request = message!(v1::GetAllocationRequest { allocation: text(item, "name") });
         let Ok(other) = client.get_allocation(request).await else { return Ok(()) };
@@ -127,11 +131,11 @@ impl Run<'_> {
         let extra = other.spec.unwrap_or_default().extra;
         let request =
             message!(v1::UpdateAllocationRequest { allocation, version: other.version, extra });
-        client.update_allocation(request).await.map(drop).map_err(|it| it.to_string())
+        client.update_allocation(request).await.map(drop).map_err(Skip::from)
     }
 
     /// Gives a part of an observed node the values that it has in Ironic now.
-    async fn refresh(&self, kind: &str, item: &Value) -> Result<(), String> {
+    async fn refresh(&self, kind: &str, item: &Value) -> Result<(), Skip> {
         let client = &self.session.client;
         let id = text(item, "uuid");
         let updated = match kind {
@@ -147,15 +151,14 @@ impl Run<'_> {
             }
             "port group" => {
                 let get = message!(v1::GetPortgroupRequest { portgroup: id.clone() });
-                let version = client.get_portgroup(get).await.map_err(|it| it.to_string())?.version;
+                let version = client.get_portgroup(get).await?.version;
                 let spec = Some(node::message(item, &PORTGROUP)?);
                 let request = message!(v1::UpdatePortgroupRequest { portgroup: id, version, spec });
                 client.update_portgroup(request).await.map(drop)
             }
             _ => {
                 let get = message!(v1::GetAllocationRequest { allocation: id.clone() });
-                let version =
-                    client.get_allocation(get).await.map_err(|it| it.to_string())?.version;
+                let version = client.get_allocation(get).await?.version;
                 let name = text(item, "name");
                 let extra = item["extra"].as_object().map(to_struct);
                 let request =
@@ -163,6 +166,11 @@ impl Run<'_> {
                 client.update_allocation(request).await.map(drop)
             }
         };
-        updated.map_err(|it| it.to_string())
+        updated.map_err(Skip::from)
     }
+}
+
+fn is_id_used(refusal: &Refusal) -> bool {
+    refusal.cause() == Some(Cause::IdUsed.as_str())
+        || refusal.metadata.get("holder").is_some_and(|it| legacy::is_id_used(it))
 }

@@ -11,13 +11,14 @@ use serde_json::{Map, Value};
 
 use super::text;
 use crate::arguments::to_struct;
+use crate::commands::import::skip::Skip;
 use crate::commands::import::takeover::SAVED_FLAGS;
 use crate::files::inventory::node::{OPTIONAL, SAME, has_automatic_lessee};
 use crate::output::json;
 
-pub(super) async fn get(client: &Client, id: &str) -> Result<v1::Node, String> {
+pub(super) async fn get(client: &Client, id: &str) -> Result<v1::Node, Skip> {
     let request = message!(v1::GetNodeRequest { node: id.to_owned() });
-    client.get_node(request).await.map_err(|it| it.to_string())
+    client.get_node(request).await.map_err(Skip::from)
 }
 
 /// Finds conflicts with other nodes, such as for the name, while Ironic still has control.
@@ -26,7 +27,7 @@ pub(super) async fn check_conflicts(
     mut wanted: v1::CreateNodeRequest,
     exists: bool,
     selected: &[Value],
-) -> Result<(), String> {
+) -> Result<(), Skip> {
     // The import creates these first.
     let spec = wanted.spec.get_or_insert_default();
     spec.chassis_id.clear();
@@ -48,20 +49,18 @@ pub(super) async fn check_conflicts(
     };
     let changes = vec![Change { request: Some(request) }];
     let previewed = client.preview_changes(v1::PreviewChangesRequest { changes }).await;
-    let outcomes = previewed.map_err(|it| it.to_string())?.outcomes.into_iter();
+    let outcomes = previewed?.outcomes.into_iter();
     let mut conflicts = outcomes.flat_map(|it| it.warnings.into_iter().chain([it.refusal]));
-    conflicts.find(|it| !it.is_empty()).map_or(Ok(()), |conflict| {
-        Err(format!("{conflict}; if another record here is out of date, correct or delete it"))
-    })
+    conflicts.find(|it| !it.is_empty()).map_or(Ok(()), |conflict| Err(Skip::Conflict { conflict }))
 }
 
 /// Without a conductor, the node's verification would wait while neither system controls it.
-pub(super) async fn check_conductor(client: &Client, spec: &v1::NodeSpec) -> Result<(), String> {
+pub(super) async fn check_conductor(client: &Client, spec: &v1::NodeSpec) -> Result<(), Skip> {
     let listed = client.list_conductors(v1::ListConductorsRequest::default()).await;
     let group = &spec.conductor_group;
     let serves = |it: &v1::Conductor| it.online && it.conductor_group.eq_ignore_ascii_case(group);
-    if !listed.map_err(|it| it.to_string())?.conductors.iter().any(serves) {
-        return Err("no conductor of its group is online; see `bessemer conductor list`".into());
+    if !listed?.conductors.iter().any(serves) {
+        return Err(Skip::NoConductor);
     }
     Ok(())
 }
@@ -71,7 +70,7 @@ pub(super) async fn check_login(
     client: &Client,
     spec: v1::NodeSpec,
     own: Option<&v1::Node>,
-) -> Result<(), String> {
+) -> Result<(), Skip> {
     if !HardwareType::named(&spec.driver).is_some_and(HardwareType::is_redfish) {
         return Ok(());
     }
@@ -80,16 +79,14 @@ pub(super) async fn check_login(
         conductor_group: spec.conductor_group,
         read_systems: true,
     });
-    let probed = client.probe_bmc(request).await.map_err(|it| it.to_string())?;
+    let probed = client.probe_bmc(request).await?;
     if !probed.error.is_empty() {
-        return Err(probed.error);
+        return Err(Skip::Bmc(probed.error));
     }
     let recorded = own.iter().flat_map(|it| &it.status).flat_map(|it| &it.serial_numbers);
     let seen = SystemIdentity::new("", probed.systems.iter().map(|it| &it.serial_number));
     if SystemIdentity::new("", recorded).same_serial(&seen) == Some(false) {
-        return Err(format!(
-            "its BMC now reports {seen}; correct its address, or run `bessemer node accept-machine`"
-        ));
+        return Err(Skip::OtherMachine { seen: seen.to_string() });
     }
     Ok(())
 }
@@ -193,7 +190,7 @@ pub(super) async fn node_of(client: &Client, kind: &str, id: String) -> Result<S
 
 /// Marks a lessee that an earlier version has imported as permanent. Fails on a cluster that does
 /// not know the mark, and has ignored it in a new node.
-pub(super) async fn mark_automatic_lessee(client: &Client, item: &Value) -> Result<(), String> {
+pub(super) async fn mark_automatic_lessee(client: &Client, item: &Value) -> Result<(), Skip> {
     if !has_automatic_lessee(item) {
         return Ok(());
     }
@@ -209,35 +206,23 @@ pub(super) async fn mark_automatic_lessee(client: &Client, item: &Value) -> Resu
         } else {
             ""
         };
-        return Err(format!(
-            "its lessee has outlasted its instance; run `bessemer node set {id} --unset lessee{keep}`"
-        ));
+        return Err(Skip::StaleLessee { id: id.to_string(), keep });
     }
     let spec = message!(v1::NodeSpec { automatic_lessee: true });
     let marked = update(client, id, own.version, &["automatic_lessee"], spec).await;
-    marked.map(drop).map_err(|error| format!("its lessee would outlast its instance: {error}"))
+    marked.map(drop).map_err(|error| Skip::LesseeNotMarked { error })
 }
 
-pub(super) async fn set_login(
-    client: &Client,
-    wanted: v1::CreateNodeRequest,
-) -> Result<(), String> {
+pub(super) async fn set_login(client: &Client, wanted: v1::CreateNodeRequest) -> Result<(), Skip> {
     let spec = wanted.spec.unwrap_or_default();
-    update(client, &wanted.id, 0, &["driver_info"], spec)
-        .await
-        .map(drop)
-        .map_err(|it| it.to_string())
+    update(client, &wanted.id, 0, &["driver_info"], spec).await.map(drop).map_err(Skip::from)
 }
 
-pub(super) async fn set_observed(
-    client: &Client,
-    id: &str,
-    is_observed: bool,
-) -> Result<(), String> {
+pub(super) async fn set_observed(client: &Client, id: &str, is_observed: bool) -> Result<(), Skip> {
     let info = Map::from_iter([(observe_only::KEY.to_owned(), is_observed.into())]);
     let spec = message!(v1::NodeSpec { driver_info: Some(to_struct(&info)) });
     let fields = [&*format!("driver_info.{}", observe_only::KEY), &format!("extra.{SAVED_FLAGS}")];
-    update(client, id, 0, &fields, spec).await.map(drop).map_err(|it| it.to_string())
+    update(client, id, 0, &fields, spec).await.map(drop).map_err(Skip::from)
 }
 
 /// Returns the node's new version.

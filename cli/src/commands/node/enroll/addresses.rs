@@ -5,6 +5,17 @@ use std::str::FromStr;
 
 const COUNT_MAX: u32 = 4096;
 
+/// A malformed range of addresses.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum RangeError {
+    #[error("is not a range such as 10.0.7.1-20, 10.0.7.1-10.0.8.20 or 10.0.7.0/24")]
+    Form,
+    #[error("is a range that goes backwards")]
+    Backwards,
+    #[error("expands to more than {COUNT_MAX} addresses")]
+    TooMany,
+}
+
 /// The addresses that one argument stands for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Addresses {
@@ -14,9 +25,9 @@ pub(super) struct Addresses {
 }
 
 impl FromStr for Addresses {
-    type Err = String;
+    type Err = RangeError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, RangeError> {
         let Some((first, rest)) = text
             .split_once(['-', '/'])
             .and_then(|(first, rest)| Some((first.parse::<Ipv4Addr>().ok()?.to_bits(), rest)))
@@ -26,8 +37,7 @@ impl FromStr for Addresses {
         else {
             return Ok(Self { all: vec![text.to_owned()], is_range: false });
         };
-        let wrong =
-            || "is not a range such as 10.0.7.1-20, 10.0.7.1-10.0.8.20 or 10.0.7.0/24".to_owned();
+        let wrong = || RangeError::Form;
         let (first, last) = if text.contains('/') {
             let prefix: u32 = rest.parse().ok().filter(|prefix| *prefix <= 32).ok_or_else(wrong)?;
             let hosts = u32::MAX.checked_shr(prefix).unwrap_or(0);
@@ -39,10 +49,8 @@ impl FromStr for Addresses {
             (first, last.or_else(|_| rest.parse().map(Ipv4Addr::to_bits)).map_err(|_| wrong())?)
         };
         match last.checked_sub(first) {
-            None => Err("is a range that goes backwards".to_owned()),
-            Some(more) if more >= COUNT_MAX => {
-                Err(format!("expands to more than {COUNT_MAX} addresses"))
-            }
+            None => Err(RangeError::Backwards),
+            Some(more) if more >= COUNT_MAX => Err(RangeError::TooMany),
             Some(_) => Ok(Self {
                 all: (first..=last).map(|bits| Ipv4Addr::from_bits(bits).to_string()).collect(),
                 is_range: true,

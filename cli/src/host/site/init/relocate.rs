@@ -8,14 +8,15 @@ use bessemer_host::files::{Access, HostDirs, Membership, Service};
 use bessemer_host::plan::edit;
 
 use super::{Init, Setup, restore};
+use crate::arguments::ArgumentError;
 use crate::failure::Failure;
 
-pub(super) fn parse(text: &str) -> Result<(u64, IpAddr), &'static str> {
+pub(super) fn parse(text: &str) -> Result<(u64, IpAddr), ArgumentError> {
     let pair = text.split_once('=').and_then(|(id, address)| {
         let address: IpAddr = address.trim().parse().ok()?;
         Some((id.trim().parse().ok()?, address)).filter(|_| !address.is_unspecified())
     });
-    pair.ok_or("must be a host's id and its new address, such as 1=10.0.8.5")
+    pair.ok_or(ArgumentError::NoMove)
 }
 
 impl Init {
