@@ -41,7 +41,7 @@ Exit codes:
   1  the operation failed
   2  wrong usage, or the request was refused: nothing has changed
   3  --timeout passed; the operation continues
-  4  the cluster cannot be reached";
+  4  no member responds, or there is no quorum";
 
 /// Provisions bare metal: enrolls machines, deploys images and records their history.
 #[derive(Debug, Parser)]

@@ -18,7 +18,7 @@ pub(crate) enum Exit {
     Refused = 2,
     /// A wait timed out; the work may still complete.
     TimedOut = 3,
-    /// No member of the cluster responds.
+    /// No member of the cluster responds, or there is no quorum.
     Unreachable = 4,
 }
 

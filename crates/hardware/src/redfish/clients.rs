@@ -34,9 +34,6 @@ impl Default for Timeouts {
 }
 
 impl Timeouts {
-    pub(super) const FIRST_CONTACT: Self =
-        Self { connect: Duration::from_secs(7), request: Duration::from_secs(8) };
-
     /// Applies the node's overrides.
     pub(super) fn of_node(self, info: &Map<String, Value>) -> Result<Self, HardwareError> {
         let read = |key, default| match number(info, key, TIMEOUT_SECONDS_MAX)? {

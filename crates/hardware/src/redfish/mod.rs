@@ -138,13 +138,15 @@ impl Redfish {
         Self { timeouts, ..self }
     }
 
-    /// A driver for the first request of a probe, which gives up on a silent BMC within seconds.
-    /// Timeouts that the site or `driver_info` has set still apply.
+    /// A driver for the first request of a probe, which gives up within seconds if the BMC completes
+    /// no handshake. A slow BMC keeps its time to respond, and a configured timeout still applies.
     #[must_use]
-    pub fn for_first_contact(&self, driver_info: &Map<String, Value>) -> Self {
-        let is_set = self.timeouts != Timeouts::default()
-            || Timeouts::FIRST_CONTACT.of_node(driver_info).ok() != Some(Timeouts::FIRST_CONTACT);
-        Self::default().with_timeouts(if is_set { self.timeouts } else { Timeouts::FIRST_CONTACT })
+    pub fn for_first_contact(&self) -> Self {
+        let mut timeouts = self.timeouts;
+        if timeouts.connect == Timeouts::default().connect {
+            timeouts.connect = Duration::from_secs(8);
+        }
+        Self::default().with_timeouts(timeouts)
     }
 
     /// Declares that every image below the URL `http` is also served below `https`, for BMCs that

@@ -216,7 +216,8 @@ pub(crate) async fn identify(
         Ok(found) => Ok(SystemIdentity::new(&found.system_uuid, &found.serial_numbers)),
         Err(status) if status.code() == Code::InvalidArgument => {
             let reason = format!("cannot be identified: {}", status.message());
-            Err(Invalid::new("node", &node.label(), reason).into())
+            Err(ApiError::from(Invalid::new("node", &node.label(), reason))
+                .because(Reason::Hardware))
         }
         Err(status) => Err(unreachable(&status, address)),
     }
@@ -240,8 +241,8 @@ pub(crate) async fn describe_vif(
             Err(Invalid::new("vif", &vif, format!("is refused: {}", status.message())).into())
         }
         Err(status) if status.code() == Code::FailedPrecondition => {
-            Err(Invalid::new("vif", &vif, format!("cannot be checked: {}", status.message()))
-                .into())
+            let reason = format!("cannot be checked: {}", status.message());
+            Err(ApiError::from(Invalid::new("vif", &vif, reason)).because(Reason::NetworkFailed))
         }
         Err(status) => Err(unreachable(&status, address)),
     }

@@ -38,7 +38,7 @@ async fn read(
         info.insert(key.to_owned(), value);
         redfish.machine(&info)
     };
-    let first = with(&redfish.for_first_contact(driver_info), "redfish_verify_ca", false.into())?;
+    let first = with(&redfish.for_first_contact(), "redfish_verify_ca", false.into())?;
     if let Some(fingerprint) = first.fingerprint().await? {
         response.fingerprint = format!("sha256:{fingerprint}");
     }

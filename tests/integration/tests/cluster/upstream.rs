@@ -62,8 +62,14 @@ async fn preview_names_the_image_server() {
 async fn probe_names_the_bmc() {
     let cluster = Cluster::start(&Options::site()).await.unwrap();
     join_all(BEHAVIOURS[..3].iter().map(async |behaviour| {
-        let url = server(behaviour).await;
-        let info = [("redfish_address".to_owned(), url.as_str().into())].into_iter().collect();
+        let mut url = server(behaviour).await;
+        let mut info = serde_json::Map::new();
+        if *behaviour == "silent" {
+            url = url.replace("http:", "https:");
+        } else {
+            info.insert("redfish_request_timeout".into(), 2.into());
+        }
+        info.insert("redfish_address".into(), url.as_str().into());
         let driver_info = Some(bessemer_wire::json::to_proto(&info));
         let probed = cluster.client.probe_bmc(message!(v1::ProbeBmcRequest { driver_info })).await;
         let error = probed.unwrap().error;
