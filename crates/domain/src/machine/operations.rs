@@ -25,7 +25,7 @@ const PER_NODE_MAX: usize = 100;
 #[derive(Debug, Clone, Default)]
 pub struct Operations {
     all: OrdMap<Revision, Arc<Operation>>,
-    /// The newest one of each id. Older releases, and request ids of the REST API, can repeat one.
+    /// The newest one of each id. Older releases could use an id twice.
     by_id: OrdMap<OperationId, Revision>,
     by_node: OrdSet<(NodeId, Revision)>,
     running: OrdSet<(NodeId, Revision)>,

@@ -54,17 +54,9 @@ impl Caller {
 
     /// Refuses an order whose id names a kept operation, once its outcome is forgotten. Without
     /// the outcome's fingerprint, a success could be that of another request.
-    ///
-    /// Ironic's clients may send one request id for ever, so an id that is derived from it counts
-    /// only if the order has destroyed a system.
-    pub(crate) fn check_not_repeated(
-        &mut self,
-        state: &State,
-        is_derived: bool,
-    ) -> Result<(), Refused> {
+    pub(crate) fn check_not_repeated(&mut self, state: &State) -> Result<(), Refused> {
         let command_id = self.command_id;
-        let kept = state.operations().get(command_id);
-        let Some(kept) = kept.filter(|it| !is_derived || it.order.replaces.is_some()) else {
+        let Some(kept) = state.operations().get(command_id) else {
             return Ok(());
         };
         if state.first_result(command_id, self.fingerprint).is_some() {

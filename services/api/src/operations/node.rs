@@ -478,7 +478,7 @@ impl Api {
     ) -> Result<v1::Node, ApiError> {
         let id = caller.command_id;
         if caller.fingerprint != 0 {
-            let check = |state: &State| caller.check_not_repeated(state, requester.has_derived_id);
+            let check = |state: &State| caller.check_not_repeated(state);
             self.look(Freshness::Latest, check).await??;
         }
         let node = self.mutate(caller, reference, Freshness::Any, body).await?;
