@@ -71,7 +71,8 @@ class Pool:
         api, uuid, version = self.client.nodes, node.metadata.id, node.version
         match node.status.provision_state:
             case "available" if is_wanted and not node.status.maintenance:
-                api.DeployNode(nodes.DeployNodeRequest(node=uuid, version=version, deployment=self.deployment))
+                deploy = nodes.DeployNodeRequest(node=uuid, version=version, deployment=self.deployment)
+                api.SubmitOrder(nodes.NodeOrder(deploy=deploy, allocation=allocation.metadata.id))
                 logging.info("deploying %s as %s", uuid, allocation.metadata.name)
             case "deploy failed" if not node.status.maintenance:
                 request = nodes.SetNodeMaintenanceRequest(node=uuid, version=version, maintenance=True)

@@ -13,6 +13,7 @@ from bessemer.v1.node_pb2 import (
     DeploymentSpec,
     DeployNodeRequest,
     ImageSpec,
+    NodeOrder,
     NodeSpec,
     NodeVerbRequest,
 )
@@ -26,14 +27,15 @@ def main(api: str, name: str, image: str) -> None:
         client.wait_for_state(client.nodes.ManageNode(NodeVerbRequest(node=name)), "manageable")
         client.wait_for_state(client.nodes.ProvideNode(NodeVerbRequest(node=name)), "available")
         deployment = DeploymentSpec(image=ImageSpec(source=image))
-        node = client.nodes.DeployNode(DeployNodeRequest(node=name, deployment=deployment))
+        order = NodeOrder(deploy=DeployNodeRequest(node=name, deployment=deployment), unallocated=True)
+        operation = client.nodes.SubmitOrder(order).status.operation
 
         for event in client.watch(0, node=name):
             print(event.revision, event.type)
             data = json.loads(event.record)["event"].get("data", {})
             if event.type == "node.provision_state_changed" and data["to"] in ("active", "deploy failed"):
                 break
-        client.wait_for_state(node, "active")
+        client.wait_for_operation(operation.id)
 
 
 if __name__ == "__main__":
