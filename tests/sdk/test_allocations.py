@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from bessemer import AsyncClient, Client, Refused
 from bessemer.v1 import allocation_pb2 as pb
-from bessemer.v1.node_pb2 import GetNodeRequest, HandOverNodesRequest
+from bessemer.v1.node_pb2 import GetNodeRequest, HandOverNodesRequest, NodeOrder
 
 from .clients import ClientCase, Driven
 from .fleet import Fleet, available_node
@@ -37,6 +37,13 @@ class Groups(ClientCase):
 
     def listed(self, **fields):
         return list(self.service.iter_allocations(pb.ListAllocationsRequest(**fields)))
+
+    def test_lost_race_has_a_cause(self):
+        (taken,) = self.service.AllocateNodes(pb.AllocateNodesRequest(spec={"resource_class": "gpu"})).allocations
+        deploy = {"node": taken.status.node_id, "deployment": {"deploy_interface": "fake"}}
+        with self.assertRaises(Refused) as caught:
+            self.client.nodes.SubmitOrder(NodeOrder(deploy=deploy, unallocated=True))
+        self.assertEqual((caught.exception.reason, caught.exception.cause), ("INVALID_FIELD", "NODE_ALLOCATED"))
 
     def allocate(self, count, **fields):
         request = pb.AllocateNodesRequest(count=count, spec={"resource_class": "gpu"}, **fields)

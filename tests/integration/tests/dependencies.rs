@@ -483,3 +483,38 @@ fn targets_without_a_test_harness_have_no_tests() {
     }
     assert!(checked > 0);
 }
+
+/// The files that read the words of other programs and libraries, or a value that they have stored
+/// elsewhere, and the one reader of Bessemer's own sentences.
+const READERS_OF_TEXT: &[&str] = &[
+    "crates/text/src/legacy.rs",
+    "cli/src/session.rs",
+    "crates/client/src/error.rs",
+    "crates/hardware/src/fake/mod.rs",
+    "crates/hardware/src/ipmi/tool.rs",
+    "crates/hardware/src/ssh.rs",
+    "crates/runtime/src/config/problems.rs",
+    "crates/runtime/src/tls/public.rs",
+    "services/agent/src/session/log.rs",
+];
+
+#[test]
+fn no_code_searches_for_a_phrase_of_our_own() {
+    let searches =
+        ["contains", "starts_with", "ends_with", "strip_prefix", "strip_suffix", "split_once"];
+    let is_phrase = |text: &str| {
+        text.as_bytes().windows(3).any(|it| matches!(it, [b'a'..=b'z', b' ', b'a'..=b'z']))
+    };
+    let mut found = Vec::new();
+    for (name, text) in ["crates", "services", "cli"].into_iter().flat_map(sources) {
+        if name.contains("test") || READERS_OF_TEXT.contains(&name.as_str()) {
+            continue;
+        }
+        let product = text.split("\nmod tests {").next().unwrap();
+        for search in searches.map(|it| format!(".{it}(\"")) {
+            let literals = product.split(&search).skip(1).filter_map(|it| it.split('"').next());
+            found.extend(literals.filter(|it| is_phrase(it)).map(|it| format!("{name}: {it}")));
+        }
+    }
+    assert!(found.is_empty(), "give the error a field instead: {found:#?}");
+}

@@ -7,7 +7,7 @@ use bessemer_domain::model::node::{FieldChange, NodeSpec};
 use bessemer_domain::model::port::PortChange;
 use bessemer_domain::queries::effects::effect;
 use bessemer_domain::queries::share::{Follower, deltas};
-use bessemer_domain::{CommandBody, EventRecord, SealedEvent, State};
+use bessemer_domain::{CommandBody, EventRecord, SealedEvent, State, Subject};
 use uuid::Uuid;
 
 use crate::scenarios::SCENARIOS;
@@ -165,4 +165,21 @@ fn advance_detects_missing_event() {
     let mut share = State::default();
     assert!(share.advance(change, |_, _| {}).is_err());
     assert_eq!(share.tip(), State::default().tip());
+}
+
+#[test]
+fn ended_allocations_leave_the_shares_and_a_reused_id_continues_its_history() {
+    let mut world = World::available().upgraded();
+    for number in (1..=70).chain([1]) {
+        let allocation = Uuid::from_u128(number).into();
+        let node = Some(world.node().id);
+        world.expect(CommandBody::CreateAllocation { allocation, spec: Box::default(), node });
+        world.expect(CommandBody::DeleteAllocation { allocation });
+    }
+    let kept = world.state.subjects().filter(|it| matches!(it, Subject::Allocation(_)));
+    assert_eq!(kept.count(), 7);
+    assert_eq!(world.state.version_of(&Subject::Allocation(Uuid::from_u128(1).into())), 4);
+    for step in [1, 7, 100] {
+        follow(&world.history, step);
+    }
 }

@@ -5,7 +5,9 @@ use std::net::IpAddr;
 use bessemer_domain::model::conductor::PublishTarget;
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
 use bessemer_domain::model::site::settings::{self, ERASE_PRIORITY};
-use bessemer_domain::model::site::{Credential, Grant, HostState, Phase, Service, SiteCommand};
+use bessemer_domain::model::site::{
+    Credential, Grant, Host, HostState, Phase, Service, SiteCommand,
+};
 use bessemer_domain::{CommandBody, Outcome, Subject, Timestamp};
 use uuid::Uuid;
 
@@ -238,4 +240,35 @@ fn forgotten_conductor_continues_its_history() {
     assert!(world.state.conductor(&second()).is_none());
     world.register("c2", 3);
     assert_eq!(world.state.version_of(&Subject::Conductor(second())), 5);
+}
+
+#[test]
+fn drain_follows_the_reboot_record() {
+    for (steps, is_prepared, is_drained) in [
+        ("prepare", true, true),
+        ("prepare prepare cancel", false, false),
+        ("prepare cancel prepare cancel", false, false),
+        ("drain prepare cancel", false, true),
+        ("prepare drain cancel", false, true),
+        ("drain prepare resume", false, false),
+    ] {
+        let mut world = World::available().upgraded();
+        start_host(&mut world, 2);
+        let name = Host::name(2);
+        world.register(&name, 2);
+        let id = ConductorId::try_new(&name).unwrap();
+        for step in steps.split(' ') {
+            let conductor = id.clone();
+            let reboot = (step == "prepare").then(Default::default);
+            world.expect(match step {
+                "drain" => CommandBody::DrainConductor { conductor, force: false },
+                "resume" => CommandBody::ResumeConductor { conductor },
+                _ => CommandBody::ChangeSite {
+                    changes: vec![SiteCommand::SetReboot { id: 2, reboot }],
+                },
+            });
+        }
+        assert_eq!(world.state.site().hosts[&2].reboot.is_some(), is_prepared, "{steps}");
+        assert_eq!(world.state.conductor(&id).unwrap().draining, is_drained, "{steps}");
+    }
 }
