@@ -80,7 +80,7 @@ impl FromStr for KeyValue {
 impl KeyValue {
     /// Splits at the first `=`, without parsing the value.
     pub(crate) fn split(text: &str) -> Result<(&str, &str), ArgumentError> {
-        text.split_once('=').filter(|(key, _)| !key.is_empty()).ok_or_else(|| ArgumentError::NoPair)
+        text.split_once('=').filter(|(key, _)| !key.is_empty()).ok_or(ArgumentError::NoPair)
     }
 }
 

@@ -63,7 +63,7 @@ fn validity(text: &str) -> Result<Duration, ArgumentError> {
     let end = time::Duration::try_from(valid_for)
         .ok()
         .and_then(|valid_for| OffsetDateTime::now_utc().checked_add(valid_for));
-    end.map(|_| valid_for).ok_or_else(|| ArgumentError::TooLate)
+    end.map(|_| valid_for).ok_or(ArgumentError::TooLate)
 }
 
 impl PkiCommand {

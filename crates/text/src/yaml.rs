@@ -69,7 +69,7 @@ fn check_punctuation(text: &str) -> Result<(), MapError> {
     let mut open = 0;
     for (line, number) in text.lines().zip(1_usize..) {
         open = open_brackets(line, if line.starts_with("---") { 0 } else { open })
-            .ok_or_else(|| MapError::TooDeep { number })?;
+            .ok_or(MapError::TooDeep { number })?;
     }
     Ok(())
 }

@@ -57,7 +57,7 @@ pub(crate) fn options(text: &str) -> Result<BTreeMap<(String, String), String>, 
             let ((option, value), section) = content
                 .split_once(['=', ':'])
                 .zip(section.clone())
-                .ok_or_else(|| OptionError::Line { number })?;
+                .ok_or(OptionError::Line { number })?;
             let key = (section, option.trim().to_owned());
             found.insert(key.clone(), value.trim().trim_matches(['"', '\'']).to_owned());
             last = Some(key);
@@ -114,7 +114,7 @@ fn converted(text: &str, conversion: &str) -> Result<Value, OptionError> {
                 "0" => "false",
                 word => word,
             };
-            input::boolean(&word.into()).map(Value::Boolean).ok_or_else(|| OptionError::NoFlag)
+            input::boolean(&word.into()).map(Value::Boolean).ok_or(OptionError::NoFlag)
         }
         "list" => Ok(text
             .split(',')

@@ -32,7 +32,7 @@ impl Details {
     #[must_use]
     pub fn remedy(&self) -> Option<Remedy> {
         let reason = self.fields.get(FAILURE_REASON).and_then(|it| Reason::named(it));
-        reason.and_then(Remedy::of_reason).or(self.cause.remedy())
+        reason.and_then(Remedy::of_reason).or_else(|| self.cause.remedy())
     }
 }
 

@@ -45,7 +45,7 @@ pub(crate) fn check_serving(status: &Status) -> Result<(), NotReady> {
 pub(crate) fn readiness(api: &Api) -> Result<(), NotReady> {
     check_serving(&api.ledger.status())?;
     let has_caught_up = api.has_caught_up.load(Ordering::Relaxed);
-    has_caught_up.then_some(()).ok_or_else(|| NotReady::Behind)
+    has_caught_up.then_some(()).ok_or(NotReady::Behind)
 }
 
 /// Whether this leader reaches a quorum. A partitioned leader does not step down, but cannot

@@ -47,7 +47,7 @@ fn outgoing<M: Name + Default>(
 /// A redacted or shortened error loses the values in its details, because they repeat the message.
 fn outgoing_error(clearance: Clearance, status: Status) -> Status {
     let redacted = clearance.error(status.message());
-    let message = redacted.as_deref().unwrap_or(status.message());
+    let message = redacted.as_deref().unwrap_or_else(|| status.message());
     let is_too_long = message.len().max(status.details().len()) > ERROR_BYTES_MAX;
     if redacted.is_none() && !is_too_long {
         return status;

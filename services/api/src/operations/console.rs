@@ -76,11 +76,11 @@ impl Api {
             try_unfold((responses, end, access), |(mut responses, mut end, access)| async move {
                 let response = tokio::select! {
                     response = responses.try_next() => response?,
-                    failure = &mut end => return Err(ApiError::from(failure)),
+                    failure = &mut end => return Err(failure),
                 };
                 // The conductor ends the console with its input, which a refusal may have cut off.
                 if let Some(refusal) = access.refusal.get().filter(|_| response.is_none()) {
-                    return Err(refusal.clone().into());
+                    return Err(refusal.clone());
                 }
                 Ok(response.map(|response| (response, (responses, end, access))))
             });

@@ -81,7 +81,7 @@ pub(crate) async fn open_console(
     // A conductor's own errors have a reason; the others come from the connection.
     let explain = move |status: Status| match status.get_details_error_info() {
         Some(_) => ApiError::from(status),
-        None => unreachable(&status, &address).into(),
+        None => unreachable(&status, &address),
     };
     Ok(opened.map_err(&explain)?.map_err(explain).boxed())
 }

@@ -178,14 +178,14 @@ impl Hint {
             "by_path" => TextProperty::ByPath,
             "hctl" => TextProperty::Hctl,
             "size" => {
-                return parse_size(value).map(Self::Size).ok_or_else(|| HintError::Size);
+                return parse_size(value).map(Self::Size).ok_or(HintError::Size);
             }
             "rotational" => {
-                return parse_bool(value).map(Self::Rotational).ok_or_else(|| HintError::Flag);
+                return parse_bool(value).map(Self::Rotational).ok_or(HintError::Flag);
             }
             _ => return Err(HintError::Unknown),
         };
-        let condition = parse_text(value).ok_or_else(|| HintError::Empty)?;
+        let condition = parse_text(value).ok_or(HintError::Empty)?;
         Ok(Self::Text { property, condition })
     }
 

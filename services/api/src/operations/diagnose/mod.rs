@@ -113,10 +113,7 @@ impl Api {
     async fn see_member(&self, requester: &Requester, mut member: v1::Member) -> ExaminedMember {
         let sent_at = bessemer_runtime::clock::now();
         let status = if member.id == self.config.member_id {
-            self.get_peer_status(requester, v1::GetStatusRequest {})
-                .await
-                .map(Some)
-                .map_err(Into::into)
+            self.get_peer_status(requester, v1::GetStatusRequest {}).await.map(Some)
         } else {
             members::status(&self.transport, &member.address).await
         };

@@ -126,7 +126,7 @@ impl Api {
         match state.apply(&command).0 {
             Ok(_) | Err(Rejection::IllegalTransition { .. } | Rejection::Busy { .. }) => Ok(()),
             Err(rejection) => {
-                Err(state.try_command(&command).err().unwrap_or(rejection.into()).into())
+                Err(state.try_command(&command).err().unwrap_or_else(|| rejection.into()).into())
             }
         }
     }

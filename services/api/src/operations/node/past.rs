@@ -107,7 +107,7 @@ impl Api {
         }
         let past = State::of_subjects(&records);
         let Some(node) = past.node(id) else {
-            return Err(self.absent(id, revision, &records)?.into());
+            return Err(self.absent(id, revision, &records)?);
         };
         let is_of_earlier_owner =
             |now| View::new(who.project(), state, now).is_of_earlier_owner(revision);

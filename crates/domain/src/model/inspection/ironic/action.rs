@@ -142,5 +142,5 @@ fn change(node: &Value, keys: &[&str]) -> Result<FieldChange, RuleError> {
             .map(|(_, change)| change((*key).to_owned(), node[field].get(key).cloned())),
         [] => None,
     };
-    change.ok_or_else(|| RuleError::ReadOnly)
+    change.ok_or(RuleError::ReadOnly)
 }
