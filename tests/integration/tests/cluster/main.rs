@@ -18,6 +18,7 @@ mod deploy;
 mod deploy_methods;
 mod disaster;
 mod disk_changes;
+mod ended_allocations;
 mod erasure;
 mod exit_codes;
 mod first_hour;
