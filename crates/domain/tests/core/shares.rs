@@ -167,8 +167,7 @@ fn advance_detects_missing_event() {
     assert_eq!(share.tip(), State::default().tip());
 }
 
-#[test]
-fn ended_allocations_leave_the_shares_and_a_reused_id_continues_its_history() {
+pub(crate) fn ended_allocations() -> World {
     let mut world = World::available().upgraded();
     for number in (1..=70).chain([1]) {
         let allocation = Uuid::from_u128(number).into();
@@ -176,10 +175,14 @@ fn ended_allocations_leave_the_shares_and_a_reused_id_continues_its_history() {
         world.expect(CommandBody::CreateAllocation { allocation, spec: Box::default(), node });
         world.expect(CommandBody::DeleteAllocation { allocation });
     }
+    world
+}
+
+#[test]
+fn ended_allocations_leave_the_shares_and_a_reused_id_continues_its_history() {
+    let world = ended_allocations();
     let kept = world.state.subjects().filter(|it| matches!(it, Subject::Allocation(_)));
     assert_eq!(kept.count(), 7);
     assert_eq!(world.state.version_of(&Subject::Allocation(Uuid::from_u128(1).into())), 4);
-    for step in [1, 7, 100] {
-        follow(&world.history, step);
-    }
+    follow(&world.history, 100);
 }
