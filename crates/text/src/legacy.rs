@@ -163,3 +163,9 @@ pub fn category(kind: &str) -> &'static str {
         _ => "provision",
     }
 }
+
+/// An image cache's refusal, without the field and the value with which it begins.
+#[must_use]
+pub fn without_subject(message: &str) -> &str {
+    message.split_once(": ").map_or(message, |it| it.1)
+}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::converted;
+use super::{LeftOut, converted};
 
 type Options = BTreeMap<(String, String), String>;
 
@@ -42,7 +42,7 @@ fn merge_lessee_source(options: &mut Options) {
 }
 
 /// Takes the lines that affect data out of `left_out`, and adds what the options will do.
-pub(crate) fn warnings(options: &Options, left_out: &mut Vec<String>) -> Vec<String> {
+pub(crate) fn warnings(options: &Options, left_out: &mut Vec<LeftOut>) -> Vec<String> {
     let value = |section: &str, option: &str, kind| {
         options.get(&(section.to_owned(), option.to_owned())).map(|text| converted(text, kind))
     };
@@ -81,10 +81,8 @@ pub(crate) fn warnings(options: &Options, left_out: &mut Vec<String>) -> Vec<Str
             "automatic_lessee is on: an instance's project can rescue, rebuild and undeploy its node",
         )),
     }
-    left_out.retain(|line| !line.starts_with("[conductor] automated_clean:"));
-    let is_about_data = |line: &mut String| {
-        line.split(':').next().is_some_and(|name| ABOUT_DATA.iter().any(|it| name.contains(it)))
-    };
+    left_out.retain(|it| it.section != "conductor" || it.option != "automated_clean");
+    let is_about_data = |line: &mut LeftOut| ABOUT_DATA.iter().any(|it| line.option.contains(it));
     let untranslated =
         left_out.extract_if(.., is_about_data).map(|line| format!("not translated: {line}"));
     warnings.into_iter().map(str::to_owned).chain(untranslated).collect()
@@ -95,7 +93,7 @@ mod tests {
     use super::super::{options, translate};
     use super::*;
 
-    fn translated(text: &str) -> (String, String, Vec<String>) {
+    fn translated(text: &str) -> (String, String, Vec<LeftOut>) {
         let options = with_defaults(options(text).unwrap());
         let (files, mut left_out) = translate(&options);
         (files["api"].to_string(), warnings(&options, &mut left_out).join("\n"), left_out)

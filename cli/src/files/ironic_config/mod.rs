@@ -34,6 +34,21 @@ pub(crate) enum OptionError {
     NoTries,
 }
 
+/// An option that is not translated as it is.
+#[derive(Debug, thiserror::Error)]
+#[error("[{section}] {option}: {reason}")]
+pub(crate) struct LeftOut {
+    section: String,
+    option: String,
+    reason: String,
+}
+
+impl LeftOut {
+    fn new(section: &str, option: &str, reason: impl std::fmt::Display) -> Self {
+        Self { section: section.to_owned(), option: option.to_owned(), reason: reason.to_string() }
+    }
+}
+
 /// The values by section and option, as oslo.config reads them: the last one counts, and an
 /// indented line continues it.
 pub(crate) fn options(text: &str) -> Result<BTreeMap<(String, String), String>, OptionError> {
@@ -69,7 +84,7 @@ pub(crate) fn options(text: &str) -> Result<BTreeMap<(String, String), String>, 
 /// The tables by file, and what was left out. Values are not quoted there: some are passwords.
 pub(crate) fn translate(
     options: &BTreeMap<(String, String), String>,
-) -> (BTreeMap<&'static str, Table>, Vec<String>) {
+) -> (BTreeMap<&'static str, Table>, Vec<LeftOut>) {
     let rows: Vec<Vec<_>> = entries(OPTIONS).map(|(_, line)| line.split('\t').collect()).collect();
     let (mut files, mut left_out) = (BTreeMap::<_, Table>::new(), Vec::new());
     for ((section, option), value) in options.iter().filter(|(_, value)| !value.is_empty()) {
@@ -87,16 +102,17 @@ pub(crate) fn translate(
             Ok((names, key, value)) => names
                 .split(',')
                 .for_each(|name| insert(files.entry(name).or_default(), key, value.clone())),
-            Err(reason) => left_out.push(format!("[{section}] {option}: {reason}")),
+            Err(reason) => left_out.push(LeftOut::new(section, option, reason)),
         }
     }
     let has = |file: &str, key: &str| files.get(file).and_then(|it: &Table| it.get(key));
     if has("api", BOOT_SECONDS).is_some()
         && has("conductor", "agent").is_some_and(|it| it.get(BOOT_SECONDS).is_some())
     {
-        left_out.push(format!(
-            "[pxe] boot_retry_timeout: {BOOT_SECONDS} in api.toml, from the callback timeouts, \
-             takes precedence"
+        left_out.push(LeftOut::new(
+            "pxe",
+            "boot_retry_timeout",
+            format!("{BOOT_SECONDS} in api.toml, from the callback timeouts, takes precedence"),
         ));
     }
     (files, left_out)
@@ -127,7 +143,11 @@ fn converted(text: &str, conversion: &str) -> Result<Value, OptionError> {
 }
 
 /// Refuses the values that the same key does not take here.
-fn accepted(key: &str, mut value: Value, left_out: &mut Vec<String>) -> Result<Value, OptionError> {
+fn accepted(
+    key: &str,
+    mut value: Value,
+    left_out: &mut Vec<LeftOut>,
+) -> Result<Value, OptionError> {
     if key == "power_sync.tries" && value.as_integer() < Some(1) {
         return Err(OptionError::NoTries);
     }
@@ -136,8 +156,10 @@ fn accepted(key: &str, mut value: Value, left_out: &mut Vec<String>) -> Result<V
         && !value.as_integer().is_some_and(|it| (1..=BOOT_SECONDS_MAX).contains(&it))
     {
         value = BOOT_SECONDS_MAX.into();
-        left_out.push(format!(
-            "[conductor] a callback timeout is 0 or above a day, so {key} is {value}"
+        left_out.push(LeftOut::new(
+            "conductor",
+            "*_callback_timeout",
+            format!("one is 0 or above a day, so {key} is {value}"),
         ));
     }
     // Without the key, all interfaces would be enabled.
@@ -146,11 +168,11 @@ fn accepted(key: &str, mut value: Value, left_out: &mut Vec<String>) -> Result<V
             name.as_str().is_none_or(|it| it.parse::<DeployInterface>().is_err())
         };
         let unknown = names.extract_if(.., is_unknown);
-        left_out.extend(
-            unknown.map(|name| format!("[DEFAULT] {key}: there is no deploy interface {name}")),
-        );
+        left_out.extend(unknown.map(|name| {
+            LeftOut::new("DEFAULT", key, format!("there is no deploy interface {name}"))
+        }));
         if names.is_empty() {
-            left_out.push(format!("[DEFAULT] {key}: none is left, so `direct` is enabled"));
+            left_out.push(LeftOut::new("DEFAULT", key, "none is left, so `direct` is enabled"));
             names.push("direct".into());
         }
     }
@@ -192,7 +214,7 @@ mod tests {
         let expected: Table = "enabled_deploy_interfaces = ['direct', 'ramdisk']\nagent.image_download_source = 'http'".parse().unwrap();
         assert_eq!(files["api"], expected);
         assert!(
-            matches!(&left_out[..], [only] if only.starts_with("[database] connection: ") && !only.contains("hunter2")),
+            matches!(&left_out[..], [only] if only.to_string().starts_with("[database] connection: ") && !only.to_string().contains("hunter2")),
             "{left_out:?}"
         );
         assert_eq!(
@@ -239,6 +261,6 @@ mod tests {
         let (files, left_out) =
             translate(&options("[DEFAULT]\nenabled_deploy_interfaces = iscsi,direct").unwrap());
         assert_eq!(files["api"]["enabled_deploy_interfaces"], vec!["direct"].into());
-        assert!(left_out[0].contains("iscsi"), "{left_out:?}");
+        assert!(left_out[0].to_string().contains("iscsi"), "{left_out:?}");
     }
 }

@@ -15,6 +15,7 @@ use bessemer_proto::v1;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;
 use bessemer_proto::v1::image_source_service_client::ImageSourceServiceClient;
 use bessemer_runtime::deadline;
+use bessemer_runtime::text::legacy;
 use bessemer_wire::{ApiError, Failure, time};
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -355,9 +356,7 @@ fn refusal(status: &Status, image: &v1::ImageSpec) -> Invalid {
     let metadata = status.get_details_error_info().map(|info| info.metadata).unwrap_or_default();
     let field = metadata.get("field").map_or("image.source", String::as_str);
     let value = metadata.get("value").unwrap_or(&image.source);
-    // The message begins by repeating the value.
-    let reason =
-        status.message().split_once(": ").map_or_else(|| status.message(), |(_, reason)| reason);
+    let reason = legacy::without_subject(status.message());
     Invalid::new(
         &format!("deployment.{field}"),
         value,
