@@ -472,7 +472,7 @@ mod tests {
     #[test]
     fn help_lists_exit_codes() {
         let help = CommandLine::command().render_help().to_string();
-        assert!(help.contains("4  the cluster cannot be reached"), "{help}");
+        assert!(help.contains("4  no member responds, or there is no quorum"), "{help}");
     }
 
     #[test]

@@ -60,7 +60,8 @@ class Groups(ClientCase):
         with self.assertRaises(Refused) as raised:
             self.allocate(count, **fields)
         self.assertEqual(raised.exception.reason, "NOT_ENOUGH_NODES")
-        self.assertEqual(raised.exception.metadata, {"condition": condition, "found": str(found), "needed": str(count)})
+        fields = {"condition": condition, "found": str(found), "needed": str(count)}
+        self.assertEqual(raised.exception.metadata, {"cause": "NOT_ENOUGH_NODES", **fields})
         self.assertEqual(self.listed(), before)
 
     def test_hand_over_takes_the_allocations_along(self):

@@ -484,8 +484,8 @@ fn targets_without_a_test_harness_have_no_tests() {
     assert!(checked > 0);
 }
 
-/// The files that read the words of other programs and libraries, or a value that they have stored
-/// elsewhere, and the one reader of Bessemer's own sentences.
+/// The files that read the words of other programs and libraries, and the one reader of
+/// Bessemer's own sentences.
 const READERS_OF_TEXT: &[&str] = &[
     "crates/text/src/legacy.rs",
     "cli/src/session.rs",
@@ -493,6 +493,8 @@ const READERS_OF_TEXT: &[&str] = &[
     "crates/hardware/src/fake/mod.rs",
     "crates/hardware/src/ipmi/tool.rs",
     "crates/hardware/src/ssh.rs",
+    // Compiled only for tests.
+    "crates/ledger/src/log/power.rs",
     "crates/runtime/src/config/problems.rs",
     "crates/runtime/src/tls/public.rs",
     "services/agent/src/session/log.rs",

@@ -51,7 +51,7 @@ fn translate_config(file: &Path) -> Result<(), Failure> {
         print(&format!("# {name}.toml\n{table}\n"))?;
     }
     for line in left_out {
-        eprintln!("not translated: {}", escaped(&line));
+        eprintln!("not translated: {}", escaped(&line.to_string()));
     }
     for line in warnings {
         eprintln!("warning: {}", escaped(&line));
