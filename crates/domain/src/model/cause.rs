@@ -99,7 +99,8 @@ causes! {
     ///
     /// Remedy: apply the remedy of that reason.
     WouldFail = "WOULD_FAIL", None;
-    /// The id belongs to a resource that has, or had, its own history.
+    /// The id belongs to a resource that has, or had, its own history. For the command id of a
+    /// rollout that was started before, `rollout` names that.
     ///
     /// Remedy: omit the id, or choose a new one.
     IdUsed = "ID_USED", None;

@@ -64,9 +64,15 @@ impl Caller {
             self.first_sent_at = Some(kept.started_at);
             return Ok(());
         }
+        Err(self.repeated())
+    }
+
+    /// The refusal that refers the caller to the operation of its first attempt.
+    pub(crate) fn repeated(&self) -> Refused {
+        let command_id = self.command_id;
         let details =
             Details::from(Cause::OperationExists).with("operation", command_id.to_string());
-        Err(Refused::new(Rejection::OutcomeForgotten { command_id }, details))
+        Refused::new(Rejection::OutcomeForgotten { command_id }, details)
     }
 
     /// Builds the command, with the current time.

@@ -33,6 +33,7 @@ use uuid::Uuid;
 pub(super) use self::list::history_id;
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
+use crate::operations::operation::may_follow;
 use crate::operations::reference::{NodeReference, new_id};
 use crate::operations::resource::expected;
 use crate::operations::{project, rescue};
@@ -480,6 +481,18 @@ impl Api {
         if caller.fingerprint != 0 {
             let check = |state: &State| caller.check_not_repeated(state);
             self.look(Freshness::Latest, check).await??;
+        }
+        // A retry is not checked again: its order may have ended the project's lease.
+        let accepted = self.ledger.look(|state| {
+            let kept = state.operations().get(id)?;
+            let is_retry = state.first_result(id, caller.fingerprint)?.is_ok();
+            (is_retry && may_follow(Some(requester.who.project()?), state, kept))
+                .then_some(kept.node)
+        });
+        if let Some(node) = accepted {
+            return self
+                .node_with_operation(requester, node, Some(id))
+                .map_err(|_| caller.repeated().into());
         }
         let node = self.mutate(caller, reference, Freshness::Any, body).await?;
         self.node_with_operation(requester, node, Some(id))

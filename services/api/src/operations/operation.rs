@@ -44,7 +44,7 @@ pub(super) fn find<'a>(
         .ok_or_else(|| ApiError::not_found("operation", id))
 }
 
-fn may_follow(project: Option<&str>, state: &State, operation: &Operation) -> bool {
+pub(super) fn may_follow(project: Option<&str>, state: &State, operation: &Operation) -> bool {
     // An automatic lease ends during the undeployment for which its lessee waits.
     let is_own_end = project == Some(&operation.lessee)
         && operation.order.kind == OperationKind::Provision(Verb::Undeploy);

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 
 use bessemer_domain::machine::rules::rollout::stages;
-use bessemer_domain::model::ids::{NodeId, NodeName, RolloutId};
+use bessemer_domain::model::ids::{CommandId, NodeId, NodeName, RolloutId};
 use bessemer_domain::model::node::{DeployInterface, Node, Verb};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::rollout::{
     HealthCheckKind, NODES_MAX, Rollout, RolloutSpec, RolloutVerb,
 };
 use bessemer_domain::queries::preview::preview_turn;
-use bessemer_domain::{CommandBody, Invalid, State, Subject};
+use bessemer_domain::{Cause, CommandBody, Details, Invalid, Refused, Rejection, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::{ApiError, rollout};
+use uuid::Uuid;
 
 use super::deployment::kept;
 use super::deployment::pipeline::{Checked, Pinned, Purpose};
@@ -213,13 +214,18 @@ impl Api {
         caller: Caller,
         request: &v1::CreateRolloutRequest,
     ) -> Result<RolloutId, ApiError> {
-        let new = RolloutId::new(new_id(&request.id)?);
+        let new = if request.id.is_empty() {
+            id_for(caller.command_id)
+        } else {
+            new_id(&request.id)?.into()
+        };
         let state = self.state(Freshness::Latest).await?;
         // A retry has the first outcome, whatever its names mean by now.
         let first = self.ledger.look(|it| it.first_result(caller.command_id, caller.fingerprint));
         if let Some(Subject::Rollout(first)) = first.transpose()?.and_then(|it| it.subject) {
             return Ok(first);
         }
+        refuse_late_repeat(&state, caller.command_id)?;
         let RolloutRequest { spec, nodes, image_bytes, terms } =
             self.asked(requester, &state, request).await?;
         let spec = Box::new(spec);
@@ -388,4 +394,25 @@ pub(crate) fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Rollout,
         }
     };
     found.ok_or_else(|| ApiError::not_found("rollout", reference))
+}
+
+/// An id that sorts by time, and whose random bits follow from the command's id.
+fn id_for(command: CommandId) -> RolloutId {
+    let derived = Uuid::new_v5(&command.as_uuid(), b"rollout");
+    Uuid::from_u64_pair(Uuid::now_v7().as_u64_pair().0, derived.as_u64_pair().1).into()
+}
+
+/// Refuses a command that has started a rollout, once its outcome is forgotten.
+fn refuse_late_repeat(state: &State, command: CommandId) -> Result<(), Refused> {
+    let mark = |id: RolloutId| id.as_uuid().as_u64_pair().1;
+    let own = mark(id_for(command));
+    let earlier =
+        state.subjects().find(|it| matches!(it, Subject::Rollout(id) if mark(*id) == own));
+    let Some(Subject::Rollout(id)) = earlier else { return Ok(()) };
+    let rejection = Rejection::AlreadyExists {
+        field: "command_id".to_owned(),
+        value: command.to_string(),
+        holder: format!("rollout {id}; a new rollout needs a new command id"),
+    };
+    Err(Refused::new(rejection, Details::from(Cause::IdUsed).with("rollout", id.to_string())))
 }

@@ -200,3 +200,26 @@ async fn selection_skips_allocated_nodes_by_action_and_selector() {
     assert_eq!(why(select("deplyo", "driver=fake").await), "INVALID_FIELD/");
     assert_eq!(why(select("deploy", "").await), "INVALID_FIELD/");
 }
+
+#[tokio::test]
+async fn command_id_of_an_earlier_rollout_starts_no_other() {
+    let deployment = Some(message!(v1::DeploymentSpec { deploy_interface: "fake".into() }));
+    let spec = Some(message!(v1::RolloutSpec { verb: "deploy".into(), deployment }));
+    let request = message!(v1::CreateRolloutRequest {
+        command_id: command_id(),
+        nodes: vec!["a".into()],
+        spec
+    });
+    let (first, _first_dir) = site().await;
+    let id = first.client.create_rollout(request.clone()).await.unwrap().metadata.unwrap().id;
+    // This site has that rollout without its outcome, as the first one has after ten minutes.
+    let (later, _later_dir) = site().await;
+    let same = v1::CreateRolloutRequest {
+        command_id: command_id(),
+        id,
+        nodes: vec!["b".into()],
+        ..request.clone()
+    };
+    later.client.create_rollout(same).await.unwrap();
+    assert_eq!(why(later.client.create_rollout(request).await), "ALREADY_EXISTS/ID_USED");
+}
