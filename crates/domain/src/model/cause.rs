@@ -48,6 +48,10 @@ causes! {
     ///
     /// Remedy: choose another node.
     NodeAllocated = "NODE_ALLOCATED", None;
+    /// The order needs a node without an allocation, and another order has deployed this one.
+    ///
+    /// Remedy: choose another node.
+    NodeInUse = "NODE_IN_USE", None;
     /// The order's allocation exists, but the node is not, or no longer, its node.
     ///
     /// Remedy: read the allocation, and use its node. If that has gone to another project, delete

@@ -101,6 +101,10 @@ impl Fault {
         if self.reason == reason.reason() { Self { status, ..self } } else { self }
     }
 
+    pub(super) fn because(self, cause: Cause) -> Self {
+        Self { cause: Some(cause), ..self }
+    }
+
     /// Prefixes the message.
     pub(super) fn after(self, introduction: &str) -> Self {
         Self { message: format!("{introduction}: {}", self.message), ..self }

@@ -84,6 +84,15 @@ async fn each_lost_race_has_its_cause_and_keeps_its_reason() {
         why(api.client.submit_order(deploy_for("", "a")).await),
         "ILLEGAL_TRANSITION/NODE_ALLOCATED"
     );
+    api.client.submit_order(deploy_for("", "b")).await.unwrap();
+    assert_eq!(
+        why(api.client.submit_order(deploy_for("", "b")).await),
+        "ILLEGAL_TRANSITION/NODE_IN_USE"
+    );
+    assert_eq!(
+        why(api.client.submit_order(deploy_for("job", "lost")).await),
+        "NODE_NOT_FOUND/ALLOCATION_MISMATCH"
+    );
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use super::level_6_preview;
 use crate::machine::rules::expectation;
 use crate::machine::{CommandBody, Event, State, Subject};
 use crate::model::node::{DeployInterface, Deployment, ImageDownloadSource, Node};
-use crate::model::order::{Content, Terms};
+use crate::model::order::{AllocationCondition, Content, Terms};
 use crate::model::{Cause, Refused, Rejection, Topic};
 
 /// Refuses an order whose node does not have the allocation that its terms ask for.
@@ -39,11 +39,19 @@ pub(super) fn with_lost_race(
     };
     let is_for_state =
         matches!(refused.rejection, Rejection::IllegalTransition { .. } | Rejection::Busy { .. });
-    let Some(node) = state.node(*node).filter(|_| is_for_state) else { return refused };
+    let is_malformed = matches!(refused.rejection, Rejection::Invalid(_));
+    let Some(node) = state.node(*node).filter(|_| !is_malformed) else { return refused };
     let is_previewed = terms.expectation.is_some() || terms.preview_refusal.is_some();
     match state.check_allocation(node, terms) {
         Err(unmet) => Refused::new(refused.rejection, unmet.cause()),
+        Ok(()) if !is_for_state => refused,
         Ok(()) if is_previewed => Refused::new(refused.rejection, Cause::PreviewOutdated),
+        Ok(())
+            if terms.allocation == Some(AllocationCondition::Unallocated)
+                && node.deployment.is_some() =>
+        {
+            Refused::new(refused.rejection, Cause::NodeInUse)
+        }
         Ok(()) => refused,
     }
 }

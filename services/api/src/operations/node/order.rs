@@ -9,7 +9,7 @@ use bessemer_domain::{Cause, CommandBody, FeatureLevel, Invalid, Refused, State}
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_runtime::deadline;
-use bessemer_wire::{ApiError, plan, step};
+use bessemer_wire::{ApiError, ErrorCode, plan, step};
 use uuid::Uuid;
 
 use super::deploy::Intent;
@@ -61,7 +61,18 @@ impl Api {
         let (caller, request) = requester.identify("submit_order", request)?;
         let state = self.state(Freshness::Latest).await?;
         let (action, terms) = parse(requester, &state, request)?;
-        self.order(requester, caller, action, terms).await
+        // A project does not find a node that it has lost.
+        let cause = match terms.allocation {
+            Some(AllocationCondition::Is(id)) if state.allocation(id).is_some() => {
+                Some(Cause::AllocationMismatch)
+            }
+            Some(AllocationCondition::Is(_)) => Some(Cause::AllocationEnded),
+            _ => None,
+        };
+        self.order(requester, caller, action, terms).await.map_err(|error| match cause {
+            Some(cause) if error.is(ErrorCode::NodeNotFound) => error.because(cause),
+            _ => error,
+        })
     }
 
     pub(super) async fn order(

@@ -3,7 +3,7 @@
 
 use axum::http::StatusCode;
 use bessemer_domain::model::ids::{AllocationId, NodeId};
-use bessemer_domain::{CommandBody, Invalid, State};
+use bessemer_domain::{Cause, CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::{ApiError, ErrorCode};
 use serde_json::Value;
@@ -42,7 +42,7 @@ impl Association {
                 let message =
                     format!("{FIELD} `{wanted}` cannot be set: the node belongs to {held}");
                 let reason = ErrorCode::AlreadyExists.reason();
-                Err(Fault::new(StatusCode::CONFLICT, reason, message))
+                Err(Fault::new(StatusCode::CONFLICT, reason, message).because(Cause::NodeAllocated))
             }
         }
     }
