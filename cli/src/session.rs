@@ -207,7 +207,7 @@ impl From<Error> for Failure {
 }
 
 /// A suggested fix that the server's message lacks, chosen by the reason code.
-fn hint(refusal: &Refusal) -> Option<&'static str> {
+pub(crate) fn hint(refusal: &Refusal) -> Option<&'static str> {
     let named = refusal.metadata.get("remedy").and_then(|it| Remedy::named(it));
     // An older member names no remedy.
     let of_reason = || ErrorCode::ALL.iter().find(|it| it.reason() == refusal.reason)?.remedy();

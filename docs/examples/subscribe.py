@@ -8,7 +8,8 @@ nats-subscriber-password:
 
     python3 subscribe.py tls://10.0.7.5:4222,tls://10.0.7.6:4222,tls://10.0.7.7:4222 /etc/bessemer
 
-It reconnects without limit. If a server closes the connection for good, it exits with code 1.
+It reconnects without limit, and reads a rebuilt stream from its start. If a server
+closes the connection for good, it exits with code 1.
 """
 
 import asyncio
@@ -19,6 +20,8 @@ from pathlib import Path
 from typing import Any
 
 import nats
+from nats.aio.client import Client
+from nats.aio.msg import Msg
 
 
 def site_login(directory: Path) -> dict[str, Any]:
@@ -33,22 +36,44 @@ async def report(error: Exception) -> None:
     print(f"NATS: {error!r}", file=sys.stderr)
 
 
+def show(message: Msg) -> None:
+    # A record above the server's size limit comes without a payload.
+    record = json.loads(message.data) if message.data else None
+    if record and record["event"]["type"] == "node.step_failed":
+        node = (message.headers or {}).get("Bessemer-Node-Name", record["subject"])
+        data = record["event"]["data"]
+        print(f"{node}: {data['reason']}: {data['message']}", flush=True)
+
+
+async def follow(connection: Client) -> None:
+    """Fails if the consumer is lost, as it is when the stream is rebuilt."""
+    subscription = await connection.jetstream().subscribe(
+        "bessemer.events.node.*", stream="BESSEMER_EVENTS", durable="failed-steps", manual_ack=True
+    )
+    try:
+        while True:
+            try:
+                message = await subscription.next_msg(timeout=10)
+            except nats.errors.TimeoutError:
+                await subscription.consumer_info()
+                continue
+            show(message)
+            await message.ack()
+    finally:
+        await subscription.unsubscribe()
+
+
 async def main(urls: str, login: dict[str, Any]) -> None:
     # A host that loses power closes no connection, so only missed pings reveal it.
     connection = await nats.connect(
         urls.split(","), max_reconnect_attempts=-1, ping_interval=5, error_cb=report, **login
     )
-    subscription = await connection.jetstream().subscribe(
-        "bessemer.events.node.*", stream="BESSEMER_EVENTS", durable="failed-steps", manual_ack=True
-    )
-    async for message in subscription.messages:
-        # A record above the server's size limit comes without a payload.
-        record = json.loads(message.data) if message.data else None
-        if record and record["event"]["type"] == "node.step_failed":
-            node = (message.headers or {}).get("Bessemer-Node-Name", record["subject"])
-            data = record["event"]["data"]
-            print(f"{node}: {data['reason']}: {data['message']}", flush=True)
-        await message.ack()
+    while not connection.is_closed:
+        try:
+            await follow(connection)
+        except nats.errors.Error as error:
+            await report(error)
+            await asyncio.sleep(1)
     sys.exit(f"the connection is closed: {connection.last_error}")
 
 

@@ -2,7 +2,7 @@
 
 import pickle
 
-from bessemer import OperationFailed, Refused, Unavailable, Unreachable
+from bessemer import OperationFailed, Refused, TimedOut, Unavailable, Unreachable
 from bessemer.v1.node_pb2 import NodeOrder
 from bessemer.v1.operation_pb2 import Operation, WatchOperationsRequest, WatchOperationsResponse
 
@@ -24,6 +24,16 @@ class Operations(ClientCase):
         with self.assertRaises(OperationFailed) as caught:
             self.client.wait_for_operation("id")
         self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).operation.state, "superseded")
+
+    def test_wait_outlasts_an_outage(self):
+        self.member.on("WaitOperation", fail()).on("WaitOperation", Operation(state="succeeded"))
+        self.assertEqual(self.client.wait_for_operation("id").state, "succeeded")
+
+    def test_failed_service_keeps_its_reason_until_the_timeout(self):
+        self.member.on("SubmitOrder", fail(reason="NO_IMAGE_CACHE"))
+        with self.assertRaises(TimedOut) as caught:
+            self.client.nodes.SubmitOrder(NodeOrder(), timeout=2)
+        self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).reason, "NO_IMAGE_CACHE")
 
     def test_wait_polls_an_older_member(self):
         self.member.on("WaitOperation", fail("UNIMPLEMENTED")).on("GetOperation", Operation(state="succeeded"))

@@ -1,5 +1,7 @@
 //! Prints what an order would do.
 
+use std::collections::BTreeSet;
+
 use bessemer_client::Error;
 use bessemer_proto::v1::{Node, NodeOrder, OrderPreview};
 use bessemer_wire::preview::{DISK_COLUMNS, disk_rows, summary};
@@ -11,7 +13,7 @@ use super::label;
 use super::selection::REQUESTS_MAX;
 use crate::failure::Failure;
 use crate::output::{Table, escaped, fields, json, print};
-use crate::session::Session;
+use crate::session::{Session, hint};
 
 /// As data, this is the list of the nodes, each with its `preview` or its `refusal`.
 pub(super) async fn show(
@@ -23,6 +25,8 @@ pub(super) async fn show(
     let previews = fetch(orders.map(|order| session.client.preview_order(order))).await;
     let mut items = Vec::new();
     let mut refused = 0;
+    let mut unchecked = 0;
+    let mut hints = BTreeSet::new();
     for (node, preview) in nodes.iter().zip(previews) {
         let mut item = json(node);
         refused += usize::from(preview.as_ref().is_ok_and(|it| it.would_fail));
@@ -46,8 +50,10 @@ pub(super) async fn show(
             }
             Err(Error::Refused(refusal)) => {
                 eprintln!("{}: {}", label(node), escaped(&refusal.message));
+                hints.extend(hint(&refusal));
+                *(if refusal.code == Code::Unavailable { &mut unchecked } else { &mut refused }) +=
+                    1;
                 item["refusal"] = refusal.message.into();
-                refused += 1;
             }
             Err(error) => return Err(error.into()),
         }
@@ -58,13 +64,15 @@ pub(super) async fn show(
     } else if !session.format.is_prose() {
         session.format.list(nodes, &NODES)?;
     }
-    if refused > 0 {
-        return Err(Failure::refused(format!(
-            "the order would fail for {refused} of {} nodes",
-            nodes.len()
-        )));
-    }
-    Ok(())
+    let count = nodes.len();
+    let failure = match (refused, unchecked) {
+        (0, 0) => return Ok(()),
+        (0, _) => Failure::failed(format!(
+            "the order cannot be previewed for {unchecked} of {count} nodes"
+        )),
+        _ => Failure::refused(format!("the order would fail for {refused} of {count} nodes")),
+    };
+    Err(hints.into_iter().fold(failure, Failure::hint))
 }
 
 /// Adds previews to the plan of a rollout or of a manifest.

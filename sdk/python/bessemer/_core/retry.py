@@ -71,7 +71,7 @@ class Attempts:
         if failure.retry_seconds is not None and now + pause >= min(self._retry_until, self._deadline):
             raise failure.refusal() from failure.cause
         if self._answer and self._answer.is_of_upstream and self._is_last(now, pause):
-            raise self._answer.refusal() from self._answer.cause
+            raise self._answer.refusal(self._deadline < math.inf) from self._answer.cause
         if self._retry_until <= now < self._deadline:
             raise Unreachable(self._summary()) from failure.cause
         await self._members.transport.sleep(max(0, min(pause, self._deadline - now)))
@@ -79,7 +79,9 @@ class Attempts:
     def _is_last(self, now: float, pause: float) -> bool:
         next_end = now + pause + (now - self._attempted)
         is_brief = self._name.startswith(_BRIEF_PREFIXES)
-        return self._retry_until <= now or (is_brief and next_end - self._started >= BRIEF_SECONDS)
+        end = min(self._deadline, self._started + BRIEF_SECONDS) if is_brief else self._deadline
+        # An attempt that is cut short would lose the answer.
+        return self._retry_until <= now or next_end + PAUSE_MIN_SECONDS >= end
 
     def _backoff(self) -> float:
         rounds, rest = divmod(self._failures, len(self._members.endpoints))

@@ -10,6 +10,7 @@ from grpc import StatusCode
 from typing_extensions import Self
 
 from .. import errors
+from . import status as statuses
 from .transport import Headers
 
 
@@ -145,6 +146,10 @@ class Unavailable(errors.Unavailable, StreamError):  # type: ignore[misc]
     pass
 
 
+class UnavailableUntilTimeout(statuses.UnavailableUntilTimeout, Unavailable):  # type: ignore[misc]
+    pass
+
+
 class TimedOut(errors.TimedOut, StreamError):
     pass
 
@@ -158,6 +163,8 @@ def convert(error: errors.Refused | errors.Unreachable | errors.ClientClosed) ->
     converted: StreamError
     if isinstance(error, errors.Refused):
         kind = Unavailable if isinstance(error, errors.Unavailable) else Refused
+        if isinstance(error, errors.TimedOut):
+            kind = UnavailableUntilTimeout
         converted, code = kind(error.code, str(error), error.reason, error.metadata), error.code
     elif isinstance(error, errors.TimedOut):
         converted, code = TimedOut(*error.args), StatusCode.DEADLINE_EXCEEDED

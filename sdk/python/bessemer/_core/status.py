@@ -7,7 +7,7 @@ from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
 from google.rpc.status_pb2 import Status
 from grpc import RpcError, StatusCode
 
-from ..errors import Refused, Unavailable
+from ..errors import Refused, TimedOut, Unavailable
 from .transport import Headers
 
 # These come with UNAVAILABLE, but concern an image's source or a BMC, not the cluster.
@@ -16,6 +16,10 @@ _EXTERNAL_REASONS = {"IMAGE_SOURCE_UNREACHABLE", "IMAGE_SOURCE_CHANGED", "CONSOL
 _UPSTREAM_REASONS = {"NO_IMAGE_CACHE", "NO_CONDUCTOR_ONLINE", "CONDUCTOR_UNREACHABLE", "HARDWARE"}
 # The codes of a broken connection. A member's own errors always have a reason.
 _BROKEN = {StatusCode.UNKNOWN, StatusCode.INTERNAL, StatusCode.CANCELLED}
+
+
+class UnavailableUntilTimeout(Unavailable, TimedOut):
+    """A service has failed for all of a call's `timeout`. Releases up to 0.3.0 raised `TimedOut`."""
 
 
 @dataclass(frozen=True)
@@ -40,8 +44,8 @@ class Failure:
         reason = self.info.reason
         return self.is_transient and (reason in _UPSTREAM_REASONS or reason.startswith("IMAGE_"))
 
-    def refusal(self) -> Refused:
-        kind = Unavailable if self.is_of_upstream else Refused
+    def refusal(self, is_timeout: bool = False) -> Refused:
+        kind = UnavailableUntilTimeout if is_timeout else Unavailable if self.is_of_upstream else Refused
         return kind(self.code, self.message, self.info.reason, dict(self.info.metadata))
 
 

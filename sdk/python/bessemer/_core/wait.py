@@ -3,7 +3,7 @@
 from functools import partial
 
 from .. import goals
-from ..errors import OperationFailed, Refused, TimedOut
+from ..errors import OperationFailed, Refused, TimedOut, Unreachable
 from ..options import CallOptions
 from ..v1.async_stubs import AsyncNodeServiceStub, AsyncNodeWatchServiceStub, AsyncOperationServiceStub
 from ..v1.node_pb2 import GetNodeRequest, Node
@@ -24,10 +24,11 @@ async def for_operation(caller: Caller, operation_id: str) -> Operation:
     while operation.state == "running":
         try:
             operation = await stub.WaitOperation(request)
-        except TimedOut as error:
-            if caller.remaining_seconds():
-                raise
-            raise TimeoutError(f"operation {operation_id} has not ended in time") from error
+        except Unreachable as error:
+            if not caller.remaining_seconds():
+                raise TimeoutError(f"operation {operation_id} has not ended in time") from error
+            # The operation outlasts an outage of the members, and so does its wait.
+            await caller.members.transport.sleep(min(POLL_SECONDS, caller.remaining_seconds()))
         except Refused as refusal:
             if not may_be_unknown_rpc(refusal):
                 raise

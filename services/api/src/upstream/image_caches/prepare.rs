@@ -53,7 +53,9 @@ impl ImageCaches {
         let mut refusal = None;
         for cache in self.in_order(source) {
             match self.prepare_in(cache, request, on_progress).await {
-                Err(status) if is_unreachable(&status) => unreachable = Some(status),
+                Err(status) if is_unreachable(&status) => {
+                    unreachable = Some(self.silent(cache, &status))
+                }
                 Err(status) if is_missing_upload(source, &status) => {
                     refusal = refusal.or(Some(status))
                 }
@@ -61,7 +63,7 @@ impl ImageCaches {
                 result => return result,
             }
         }
-        Err(refusal.unwrap_or_else(|| self.no_cache(unreachable.as_ref()).into()))
+        Err(refusal.unwrap_or_else(|| unreachable.unwrap_or_else(|| self.no_cache(None)).into()))
     }
 
     /// Has every cache copy or prepare the image.
