@@ -2,6 +2,7 @@
 
 use bessemer_domain::machine::rules::hold;
 use bessemer_domain::machine::rules::system::System;
+use bessemer_domain::model::Topic;
 use bessemer_domain::model::node::{
     BootMode, BootOnce, Claim, IndicatorState, Management, Node, NodeSpec, PowerState, PowerTarget,
     RaidArray, RaidVolume,
@@ -190,7 +191,10 @@ fn warnings(state: &State, node: &Node) -> Vec<String> {
     let failure = state.attachment(node.id).failure.as_ref();
     let network = failure.map(|it| format!("the ports were not moved: {it}"));
     let duplicate = state.duplicate(node.id).map(|it| it.message.clone());
-    let stored = state.warnings(node.id).values().cloned();
+    let stored = state.warnings(node.id).iter();
+    // A deployment takes the idle agent over.
+    let stored = stored.filter(|it| *it.0 != Topic::IdleTimeout || node.deployment.is_none());
+    let stored = stored.map(|it| it.1.clone());
     let stored = stored.chain(state.tenure_warnings(node));
     stored.chain(duplicate).chain(network).chain(held).chain(revert).collect()
 }
