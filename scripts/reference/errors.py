@@ -10,11 +10,11 @@ A failed gRPC call carries one of these reasons in `google.rpc.ErrorInfo`. Reaso
 [API guide](../guides/api-guide.md#errors) explains metadata and retries."""
 OF_CAUSES = """\
 One reason can have several causes: `INVALID_FIELD` covers both a malformed request and a lost race. The metadata key
-`cause` tells them apart, and is as stable as the reason. A malformed request has none, nor has a reason that says all, such
-as `VERSION_CONFLICT`, `NODE_BUSY` or `IN_MAINTENANCE`. Treat an unknown cause as none."""
+`cause` tells them apart, and is as stable as the reason. A malformed request has none, nor has a reason that says all,
+such as `VERSION_CONFLICT`, `NODE_BUSY` or `IN_MAINTENANCE`. Treat an unknown cause as none."""
 OF_REMEDIES = """\
-If one request leads out of a refusal, the metadata key `remedy` names it. The command line words it as a command, the REST
-API as a request, and the dashboard as a page or a field."""
+If one request leads out of a refusal, the metadata key `remedy` names it. The command line words it as a command, the
+REST API as a request, and the dashboard as a page or a field."""
 STEPS = """\
 A failed step has one of these reasons, in its event and in the node's `failure_reason`. Requests for images fail with
 those of the image cache, too."""

@@ -241,3 +241,24 @@ async fn new_owner_reads_nothing_of_the_earlier_owners_deployment() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retry_of_a_former_lessee_is_referred_to_its_operation() {
+    let cluster = start().await;
+    admin(&cluster, "node set n --lessee red");
+    admin(&cluster, "node deploy n --deploy-interface fake --wait");
+    let red = project(&cluster, "red");
+    let mut order = NodeOrder::new(Action::Undeploy(verb("n")), &[]);
+    order.command_id = uuid::Uuid::new_v4().to_string();
+    for _attempt in 0..2 {
+        red.submit_order(order.clone()).await.unwrap();
+    }
+    assert_eq!(red.wait_for_operation(&order.command_id).await.unwrap().state, "succeeded");
+    admin(&cluster, "node set n --lessee blue");
+    assert_eq!(
+        red.submit_order(order.clone()).await.unwrap_err().cause(),
+        Some("OPERATION_EXISTS")
+    );
+    let error = project(&cluster, "green").submit_order(order).await.unwrap_err();
+    assert_eq!((error.reason(), error.cause()), (Some("NODE_NOT_FOUND"), None));
+}
