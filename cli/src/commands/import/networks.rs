@@ -29,7 +29,7 @@ pub(super) fn interface<'a>(
         return Ok(name);
     }
     if backend.separates() {
-        return Err(Skip::NetworkSetting { name: name.to_string(), key: key });
+        return Err(Skip::NetworkSetting { name: name.to_string(), key });
     }
     lost.push(format!("network_interface `{name}`, because {key} is not set"));
     Ok("noop")

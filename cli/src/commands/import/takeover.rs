@@ -259,14 +259,14 @@ pub(super) fn check_choice(
         // Ironic's system, or the data that it has not erased, must not be handed out.
         let is_safe = |own| own == there || (own == "active" && there == "available");
         if !own.is_some_and(|it| is_safe(state(it))) {
-            return Err(Skip::StatesDiffer { states: states });
+            return Err(Skip::StatesDiffer { states });
         }
         return own
             .and_then(|it| claim_only_in_ironic(item, it))
             .map_or(Ok(()), |field| Err(Skip::WouldLose { field: field.to_string() }));
     }
     if let Some(doubt) = doubt(item, own).filter(|_| prefer.is_none()) {
-        return Err(Skip::Doubt { doubt: doubt.to_string(), states: states });
+        return Err(Skip::Doubt { doubt: doubt.to_string(), states });
     }
     own.map_or(Ok(()), |own| check_mergeable(item, own))
 }
@@ -280,7 +280,7 @@ pub(super) fn check_returned(item: &Value, own: &v1::Node) -> Result<(), Skip> {
         return Ok(());
     }
     let instance = if has_other_instance { ", with another instance" } else { "" };
-    Err(Skip::Returned { here: here.to_string(), there: there, instance })
+    Err(Skip::Returned { here: here.to_string(), there, instance })
 }
 
 /// Refuses to drop a flag, or to choose between two values of a setting that destroys data.
@@ -308,7 +308,7 @@ fn check_mergeable(item: &Value, node: &v1::Node) -> Result<(), Skip> {
             } else {
                 format!("extra.{SAVED_FLAGS}")
             };
-            return Err(Skip::Flag { flag: flag.to_string(), state: state, field });
+            return Err(Skip::Flag { flag: flag.to_string(), state, field });
         }
     }
     Ok(())

@@ -45,7 +45,7 @@ pub(super) struct InProcess;
 #[tonic::async_trait]
 impl Checks for InProcess {
     async fn config(&self, service: Service, path: &Path) -> Result<(), CheckError> {
-        check(service, path).await.map_err(|it| CheckError::Refused(it))
+        check(service, path).await.map_err(CheckError::Refused)
     }
 
     async fn backup(&self, path: &Path) -> Result<(), CheckError> {

@@ -159,7 +159,7 @@ async fn read(readings: Arc<Readings>, node: Node) {
     readings.nodes.send_modify(|nodes| {
         if let Some((_, latest)) = nodes.get_mut(&node.id) {
             *latest = report.map_or_else(
-                |error| NodeHealth { error: error, is_reading: false, ..latest.clone() },
+                |error| NodeHealth { error, is_reading: false, ..latest.clone() },
                 to_proto,
             );
         }

@@ -86,7 +86,7 @@ fn check(document: &Value) -> Result<(), NetworkDataError> {
         require(&path, link, keys)?;
         let address = link["ethernet_mac_address"].as_str().unwrap_or_default();
         if keys.contains(&"ethernet_mac_address") && !address.contains(':') {
-            return Err(NetworkDataError::MacAddress { path: path });
+            return Err(NetworkDataError::MacAddress { path });
         }
         let members = link["bond_links"].as_array().into_iter().flatten();
         members.chain(link.get("vlan_link")).try_for_each(|id| resolve(&path, id))?;
