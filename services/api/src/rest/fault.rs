@@ -148,8 +148,8 @@ impl From<Failure> for Fault {
 }
 
 impl From<Malformed> for Fault {
-    fn from(Malformed(message): Malformed) -> Self {
-        Self::bad_request(message)
+    fn from(error: Malformed) -> Self {
+        Self::bad_request(error.to_string())
     }
 }
 

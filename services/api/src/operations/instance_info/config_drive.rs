@@ -12,11 +12,14 @@ use bessemer_wire::{deployment, json};
 use flate2::read::GzDecoder;
 use serde_json::Value;
 
-use super::Malformed;
+use super::malformed::{DriveError, Malformed};
+
+/// The keys of a config drive that is given as JSON.
+pub(super) const DOCUMENTS: [&str; 4] = ["meta_data", "network_data", "user_data", "vendor_data"];
 
 /// The paths of the supported documents in a volume.
 const NETWORK_DATA: &str = "openstack/latest/network_data.json";
-const USER_DATA: &str = "openstack/latest/user_data";
+pub(super) const USER_DATA: &str = "openstack/latest/user_data";
 const VENDOR_DATA: [&str; 2] =
     ["openstack/latest/vendor_data.json", "openstack/latest/vendor_data2.json"];
 
@@ -28,29 +31,22 @@ pub(crate) fn read(given: &Value) -> Result<Option<v1::ConfigDrive>, Malformed> 
     match given {
         Value::Null => Ok(None),
         Value::String(text) if text.trim().is_empty() => Ok(None),
-        Value::String(url) if url.contains("://") => {
-            Err(wrong("is a URL, which is fetched only when the provision request names it"))
-        }
+        Value::String(url) if url.contains("://") => Err(DriveError::Url.into()),
         Value::String(text) => volume(text.clone().into_bytes()).map(Some),
         Value::Object(documents) if documents.is_empty() => Ok(None),
         Value::Object(documents) => of_documents(documents).map(Some),
-        _ => Err(wrong("is neither a string nor an object")),
+        _ => Err(DriveError::Type.into()),
     }
-}
-
-fn wrong(what: &str) -> Malformed {
-    Malformed(format!("configdrive {what}"))
 }
 
 fn of_documents(documents: &JsonMap) -> Result<v1::ConfigDrive, Malformed> {
-    let known = ["meta_data", "network_data", "user_data", "vendor_data"];
-    if let Some(key) = documents.keys().find(|key| !known.contains(&key.as_str())) {
-        return Err(wrong(&format!("holds `{key}`; available: {}", known.join(", "))));
+    if let Some(key) = documents.keys().find(|key| !DOCUMENTS.contains(&key.as_str())) {
+        return Err(DriveError::UnknownDocument { key: key.clone() }.into());
     }
-    let object = |key: &str| match documents.get(key) {
+    let object = |key: &'static str| match documents.get(key) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::Object(object)) => Ok(Some(json::to_proto(object))),
-        Some(_) => Err(wrong(&format!("has a {key} that is not an object"))),
+        Some(_) => Err(DriveError::DocumentType { key }),
     };
     Ok(v1::ConfigDrive {
         meta_data: object("meta_data")?,
@@ -61,7 +57,7 @@ fn of_documents(documents: &JsonMap) -> Result<v1::ConfigDrive, Malformed> {
             Some(structured @ (Value::Object(_) | Value::Array(_))) => {
                 structured.to_string().into_bytes()
             }
-            Some(_) => return Err(wrong("has a user_data that is neither a string nor an object")),
+            Some(_) => return Err(DriveError::UserDataType.into()),
         },
         vendor_data: object("vendor_data")?,
         files: Vec::new(),
@@ -74,26 +70,23 @@ pub(crate) fn volume(mut given: Vec<u8>) -> Result<v1::ConfigDrive, Malformed> {
         given
     } else {
         given.retain(|byte| !byte.is_ascii_whitespace());
-        BASE64.decode(given).map_err(|error| wrong(&format!("is not base64: {error}")))?
+        BASE64.decode(given).map_err(DriveError::Base64)?
     };
     let mut iso = Vec::new();
-    let size_max = MAX_SIZE_BYTES;
     GzDecoder::new(zipped.as_slice())
-        .take(size_max + 1)
+        .take(MAX_SIZE_BYTES + 1)
         .read_to_end(&mut iso)
-        .map_err(|error| wrong(&format!("is not gzipped: {error}")))?;
-    if iso.len() as u64 > size_max {
-        return Err(wrong(&format!("is larger than {size_max} bytes once it is unzipped")));
+        .map_err(DriveError::Gzip)?;
+    if iso.len() as u64 > MAX_SIZE_BYTES {
+        return Err(DriveError::TooLarge.into());
     }
-    let files = read_files(&iso).map_err(|error| {
-        wrong(&format!("is not an ISO 9660 or vfat volume that can be read: {error}"))
-    })?;
-    let object = |path: &str| -> Result<Option<JsonMap>, Malformed> {
+    let files = read_files(&iso).map_err(DriveError::Volume)?;
+    let object = |path: &'static str| -> Result<Option<JsonMap>, DriveError> {
         let object = files.get(path).map(|bytes| serde_json::from_slice(bytes));
-        object.transpose().map_err(|error| wrong(&format!("has an invalid {path}: {error}")))
+        object.transpose().map_err(|error| DriveError::Document { path, error })
     };
     if !files.keys().any(|path| path.starts_with("openstack/latest/")) {
-        return Err(wrong(&format!("has no file {META_DATA} or {USER_DATA}")));
+        return Err(DriveError::Empty.into());
     }
     // The conductor adds the identity that cloud-init needs.
     let meta_data = object(META_DATA)?.unwrap_or_default();
@@ -187,7 +180,7 @@ mod tests {
             json!(7),
         ];
         for case in cases {
-            assert!(read(&case).unwrap_err().0.starts_with("configdrive "), "{case}");
+            assert!(read(&case).unwrap_err().to_string().starts_with("configdrive "), "{case}");
         }
     }
 
@@ -208,7 +201,7 @@ mod tests {
                 .current_dir(&home)
                 .output()
                 .unwrap();
-            assert_eq!(volume(made.stdout).map_err(|it| it.0).unwrap().user_data, b"hi", "{make}");
+            assert_eq!(volume(made.stdout).unwrap().user_data, b"hi", "{make}");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Builds a deployment as Ironic does, from the node's `instance_info` and the provision request.
 
 pub(crate) mod config_drive;
+mod malformed;
 pub(crate) mod values;
 
 use std::collections::BTreeMap;
@@ -13,12 +14,8 @@ use bessemer_secrets::{KeyRing, Section, node_values};
 use bessemer_wire::mask;
 use serde_json::Value;
 
+pub(crate) use self::malformed::Malformed;
 use self::values::{texts, whole};
-
-/// A value that cannot be read. The message names its key.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct Malformed(pub(crate) String);
 
 /// The parts of a deployment that come from the provision request.
 #[derive(Debug, Default)]
@@ -30,7 +27,7 @@ pub(crate) struct ProvisionExtras {
 /// The deployment that the node's `instance_info` describes, for callers outside the REST API.
 ///
 /// # Errors
-/// A message that names the invalid key and the problem.
+/// [`Malformed`] for a value that cannot be read.
 pub(crate) fn described_deployment(
     keys: Option<&KeyRing>,
     node: &Node,
@@ -47,7 +44,7 @@ pub(crate) fn described(
     let values = readable(keys, node)?;
     let info = Info(&values);
     let interface = if info.has("deploy_interface") {
-        node.spec.instance_deploy_interface().map_err(|it| Malformed(it.to_string()))?
+        node.spec.instance_deploy_interface()?
     } else {
         deploy_interface(node)
     };
@@ -123,7 +120,7 @@ pub(crate) fn has_stored_drive(
 /// The node's `instance_info` without its secrets, which no deployment holds.
 fn readable(keys: Option<&KeyRing>, node: &Node) -> Result<JsonMap, Malformed> {
     node_values(keys, node, Section::InstanceInfo, |key| !mask::is_secret(key))
-        .map_err(|error| Malformed(format!("{error}; set it again")))
+        .map_err(|error| Malformed::Sealed(Box::new(error)))
 }
 
 /// The node's deploy interface. As in Ironic, a simulated node defaults to `fake`, unless it is
@@ -273,10 +270,7 @@ fn check_whole_disk(info: &Info<'_>) -> Result<(), Malformed> {
     for key in ["swap_mb", "ephemeral_gb"] {
         let size = info.number(key)?;
         if size > 0 {
-            return Err(Malformed(format!(
-                "instance_info/{key} is {size}, but a whole-disk image has its own partitions; remove it, or set \
-                 image_type to `partition` if the image is a file system"
-            )));
+            return Err(Malformed::PartitionOfWholeDisk { key, size });
         }
     }
     Ok(())
@@ -295,15 +289,13 @@ fn root_device(node: &Node) -> Result<BTreeMap<String, String>, Malformed> {
     let hints = match node.spec.instance_info.get("root_device") {
         None | Some(Value::Null) => return Ok(BTreeMap::new()),
         Some(Value::Object(hints)) => hints,
-        Some(other) => {
-            return Err(Malformed(format!("{field} `{other}` is not an object")));
-        }
+        Some(other) => return Err(Malformed::of_type(field, other, "an object")),
     };
     let text = |(hint, value): (&String, &Value)| match value {
         Value::String(text) => Ok((hint.clone(), text.clone())),
         Value::Number(number) => Ok((hint.clone(), number.to_string())),
         Value::Bool(flag) => Ok((hint.clone(), flag.to_string())),
-        other => Err(Malformed(format!("{field}/{hint} `{other}` is not a string or a number"))),
+        other => Err(Malformed::of_type(format!("{field}/{hint}"), other, "a string or a number")),
     };
     hints.iter().map(text).collect()
 }
@@ -316,8 +308,8 @@ impl Info<'_> {
         self.0.get(key).is_some_and(|value| !value.is_null())
     }
 
-    fn wrong(key: &str, value: &Value, what: &str) -> Malformed {
-        Malformed(format!("instance_info/{key} `{value}` is not {what}"))
+    fn wrong(key: &str, value: &Value, expected: &'static str) -> Malformed {
+        Malformed::of_type(format!("instance_info/{key}"), value, expected)
     }
 
     fn text(&self, key: &str) -> Result<String, Malformed> {

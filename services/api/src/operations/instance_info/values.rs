@@ -8,7 +8,7 @@ pub(crate) fn flag(name: &str, text: &str) -> Result<bool, Malformed> {
     match text.to_ascii_lowercase().as_str() {
         "1" | "t" | "true" | "on" | "y" | "yes" => Ok(true),
         "0" | "f" | "false" | "off" | "n" | "no" => Ok(false),
-        _ => Err(Malformed(format!("{name} `{text}` is neither true nor false"))),
+        _ => Err(Malformed::Flag { field: name.to_owned(), value: text.to_owned() }),
     }
 }
 
@@ -18,7 +18,7 @@ pub(crate) fn texts(field: &str, value: &Value) -> Result<Vec<String>, Malformed
         return Ok(Vec::new());
     }
     serde_json::from_value(value.clone())
-        .map_err(|_| Malformed(format!("{field} `{value}` is not a list of strings")))
+        .map_err(|_| Malformed::of_type(field, value, "a list of strings"))
 }
 
 /// An integer, or a string that holds one.
