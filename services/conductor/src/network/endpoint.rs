@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use bessemer_runtime::{chain, config, tls};
+use bessemer_runtime::{config, tls};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, RequestBuilder, StatusCode, redirect};
 use serde_json::Value;
@@ -28,9 +28,9 @@ pub(super) struct Response {
 }
 
 pub(super) fn trusting(ca_file: &Path) -> Result<impl std::any::Any, NetworkError> {
-    let unusable = |cause| NetworkError::Refused(format!("ca_file {}: {cause}", ca_file.display()));
-    let pem = std::fs::read(ca_file).map_err(|error| unusable(chain(&error)))?;
-    tls::trusting(&pem).map_err(|error| unusable(chain(&error)))
+    let unusable = |error| NetworkError::CaFile { path: ca_file.to_owned(), error };
+    let pem = std::fs::read(ca_file).map_err(|error| unusable(error.into()))?;
+    tls::trusting(&pem).map_err(|error| unusable(error.into()))
 }
 
 /// Made for each call, so that a renewed CA file needs no restart.
@@ -44,11 +44,11 @@ pub(super) fn client(url: &str, ca_file: Option<&Path>) -> Result<Client, Networ
         Some(file) => builder.tls_backend_preconfigured(trusting(file)?),
         None => builder,
     };
-    builder.build().map_err(|error| NetworkError::Refused(chain(&error)))
+    builder.build().map_err(NetworkError::Client)
 }
 
 pub(super) fn password(file: &Path) -> Result<String, NetworkError> {
-    let bytes = config::secret(file).map_err(|error| NetworkError::Failed(chain(&error)))?;
+    let bytes = config::secret(file).map_err(|error| NetworkError::Password(Box::new(error)))?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
@@ -62,10 +62,11 @@ pub(super) fn message(text: &Value) -> String {
     text.chars().take(MESSAGE_CHARACTERS_MAX).collect()
 }
 
-pub(super) async fn send(service: &str, request: RequestBuilder) -> Result<Response, NetworkError> {
-    let unreachable = |error: reqwest::Error| {
-        NetworkError::Unavailable(format!("{service} does not answer: {}", chain(&error)))
-    };
+pub(super) async fn send(
+    service: &'static str,
+    request: RequestBuilder,
+) -> Result<Response, NetworkError> {
+    let unreachable = |error| NetworkError::Unreachable { service, error };
     let response = request.send().await.map_err(unreachable)?;
     let status = response.status();
     let body = response.bytes().await.map_err(unreachable)?;
@@ -106,13 +107,12 @@ impl InFlight {
             places.push(self.enter(format!("switch {id}"), limit).await);
         }
         call.cluster.entitled(call.node.id, call.epoch).await;
-        let controlled = call.cluster.check_controlled(call.node.id);
-        controlled.map_err(|invalid| NetworkError::Refused(invalid.to_string()))?;
+        call.cluster.check_controlled(call.node.id).map_err(NetworkError::ObserveOnly)?;
         let sent = tokio::spawn(async move {
             let response = send(service, request).await;
             drop(places);
             response
         });
-        sent.await.map_err(|error| NetworkError::Unavailable(error.to_string()))?
+        sent.await.map_err(NetworkError::Task)?
     }
 }

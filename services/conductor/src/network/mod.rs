@@ -1,6 +1,7 @@
 //! The clients of the services that move switch ports.
 
 mod endpoint;
+mod error;
 mod neutron;
 mod options;
 mod switch_service;
@@ -12,37 +13,12 @@ use bessemer_domain::model::node::Node;
 use bessemer_domain::{Reason, State};
 
 use self::endpoint::InFlight;
+pub(crate) use self::error::{NetworkError, Retry};
 pub(crate) use self::neutron::Neutron;
 pub use self::options::{NeutronConfig, Options, SwitchServiceConfig};
 use self::switch_service::SwitchService;
 use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
-
-/// A call that has not had its effect.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum NetworkError {
-    /// The service is unreachable or not ready.
-    #[error("{0}")]
-    Unavailable(String),
-    /// The service reported an error, which a busy switch can cause too.
-    #[error("{0}")]
-    Failed(String),
-    /// A retry would not help, or would hide the error.
-    #[error("{0}")]
-    Refused(String),
-    /// A rule of tenant separation, or a missing setting.
-    #[error("{}", .0.message)]
-    Invalid(Problem),
-}
-
-impl NetworkError {
-    pub(crate) fn reason(&self) -> &'static str {
-        match self {
-            Self::Invalid(problem) => problem.reason.as_str(),
-            _ => Reason::NetworkFailed.as_str(),
-        }
-    }
-}
 
 /// The node for which calls are made, and the claim under which they are made.
 pub(crate) struct Call<'a> {
@@ -135,5 +111,5 @@ fn check_links(binding: &Binding, remedy: &str) -> Result<(), NetworkError> {
 }
 
 fn unsupported(binding: &Binding) -> NetworkError {
-    NetworkError::Refused(format!("the node's network interface cannot set `{binding}`"))
+    NetworkError::Unsupported(Box::new(binding.clone()))
 }

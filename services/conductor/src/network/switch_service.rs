@@ -63,23 +63,16 @@ fn params(call: &Call<'_>, link: &Link, setting: &Switchport) -> Value {
 
 fn result(what: &str, Response { status, mut body }: Response) -> Result<Value, NetworkError> {
     if [401, 403].contains(&status.as_u16()) {
-        return Err(NetworkError::Refused(format!(
-            "{SERVICE} rejects the login ({status}); check [ironic_networking] in the conductor's \
-             configuration"
-        )));
+        return Err(NetworkError::SwitchLogin { status });
     }
     if let Some(error) = body.get("error").filter(|it| !it.is_null()) {
         let message = endpoint::message(&error["message"]);
-        return Err(NetworkError::Failed(format!("{SERVICE} failed at {what}: {message}")));
+        return Err(NetworkError::Switch { request: what.to_owned(), message });
     }
     match body.get_mut("result") {
         Some(result) if status.is_success() => Ok(result.take()),
-        _ if status.is_server_error() => {
-            Err(NetworkError::Unavailable(format!("{SERVICE} answers {status}")))
-        }
-        _ => Err(NetworkError::Refused(format!(
-            "{SERVICE} answers {status} without a JSON-RPC result; check ironic_networking.url"
-        ))),
+        _ if status.is_server_error() => Err(NetworkError::Server { service: SERVICE, status }),
+        _ => Err(NetworkError::NoResult { status }),
     }
 }
 
@@ -90,7 +83,7 @@ impl Networks for SwitchService {
         let switches = result("get_switches", endpoint::send(SERVICE, request).await?)?;
         // The keys are names, while a link has an address, so they cannot be compared.
         if switches.as_object().is_none_or(serde_json::Map::is_empty) {
-            return Err(NetworkError::Unavailable(format!("{SERVICE} knows no switch")));
+            return Err(NetworkError::NoSwitch);
         }
         Ok(())
     }
@@ -112,6 +105,7 @@ impl Networks for SwitchService {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::network::Retry;
 
     fn classify(status: u16, body: Value) -> Result<Value, NetworkError> {
         result("update_port", Response { status: status.try_into().unwrap(), body })
@@ -120,16 +114,17 @@ mod tests {
     #[test]
     fn only_a_result_is_a_success() {
         assert_eq!(classify(200, json!({"result": null, "error": null})).unwrap(), Value::Null);
-        assert!(matches!(classify(200, Value::Null), Err(NetworkError::Refused(_))));
-        assert!(matches!(classify(204, json!({})), Err(NetworkError::Refused(_))));
-        assert!(matches!(classify(404, json!({"result": 1})), Err(NetworkError::Refused(_))));
-        assert!(matches!(classify(401, json!({"error": {}})), Err(NetworkError::Refused(_))));
-        assert!(matches!(classify(503, Value::Null), Err(NetworkError::Unavailable(_))));
+        assert_eq!(classify(200, Value::Null).unwrap_err().retry(), Retry::Never);
+        assert_eq!(classify(204, json!({})).unwrap_err().retry(), Retry::Never);
+        assert_eq!(classify(404, json!({"result": 1})).unwrap_err().retry(), Retry::Never);
+        assert_eq!(classify(401, json!({"error": {}})).unwrap_err().retry(), Retry::Never);
+        assert_eq!(classify(503, Value::Null).unwrap_err().retry(), Retry::UntilDeadline);
     }
 
     #[test]
     fn long_error_is_truncated() {
         let error = classify(200, json!({"error": {"message": "9, ".repeat(4094)}})).unwrap_err();
-        assert!(matches!(error, NetworkError::Failed(message) if message.len() < 500));
+        assert_eq!(error.retry(), Retry::Briefly);
+        assert!(error.to_string().len() < 500);
     }
 }

@@ -13,7 +13,7 @@ use super::job::{AttemptError, Failure, Job};
 use super::{hardware, read_back};
 use crate::bmc::boot_source::base_url;
 use crate::http::network_boot::dhcp;
-use crate::network::{Call, NetworkError};
+use crate::network::{Call, NetworkError, Retry};
 use crate::retry::RETRY_PAUSE;
 
 /// The time that a call of a previous conductor or move is given to end.
@@ -138,14 +138,14 @@ where
 {
     let first_error = std::sync::OnceLock::new();
     job.retry(|| async {
-        attempt().await.map_err(|error| match error {
-            NetworkError::Unavailable(message) => AttemptError::Transient(message),
-            NetworkError::Failed(message)
-                if first_error.get_or_init(Instant::now).elapsed() < RETRY_TIME =>
-            {
-                AttemptError::Transient(message)
+        attempt().await.map_err(|error| match error.retry() {
+            Retry::UntilDeadline => AttemptError::Transient(error.to_string()),
+            Retry::Briefly if first_error.get_or_init(Instant::now).elapsed() < RETRY_TIME => {
+                AttemptError::Transient(error.to_string())
             }
-            error => Failure::relayed(error.reason(), error.to_string()).into(),
+            Retry::Briefly | Retry::Never => {
+                Failure::relayed(error.reason(), error.to_string()).into()
+            }
         })
     })
     .await

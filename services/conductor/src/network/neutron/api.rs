@@ -1,8 +1,7 @@
 //! Authenticated requests to Neutron, and the fields of its resources.
 
-use bessemer_access::keystone::{Account, LoginError, tokens_url};
+use bessemer_access::keystone::{Account, tokens_url};
 use bessemer_domain::model::node::JsonMap;
-use bessemer_runtime::chain;
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -127,7 +126,7 @@ impl Api {
             };
             let http = endpoint::client(url, self.config.ca_file.as_deref())?;
             let login = account.log_in(&http, &tokens_url(url), &endpoint::password(file)?).await;
-            *token = Some(login.map_err(login_error)?.0);
+            *token = Some(login.map_err(NetworkError::Keystone)?.0);
         }
         Ok(token.clone())
     }
@@ -146,29 +145,20 @@ impl Api {
     async fn body(&self, what: &str, response: Response) -> Result<Option<Value>, NetworkError> {
         let Response { status, body } = response;
         let error = &body["NeutronError"];
-        let message = || {
-            format!("Neutron answers {status} to {what}: {}", endpoint::message(&error["message"]))
-        };
         match status {
             _ if status.is_success() => Ok(Some(body)),
             StatusCode::NOT_FOUND if error["type"] == "PortNotFound" => Ok(None),
             StatusCode::UNAUTHORIZED => {
                 // The token may have expired.
                 self.token.lock().await.take();
-                Err(NetworkError::Failed(
-                    "Neutron rejects the login; check [neutron] in the conductor's configuration"
-                        .to_owned(),
-                ))
+                Err(NetworkError::NeutronLogin)
             }
-            _ if status.is_server_error() && error.is_null() => {
-                Err(NetworkError::Unavailable(message()))
-            }
-            StatusCode::CONFLICT | StatusCode::TOO_MANY_REQUESTS => {
-                Err(NetworkError::Failed(message()))
-            }
-            // Neutron has committed the change before its driver failed. A retry would succeed
-            // without touching the switch.
-            _ => Err(NetworkError::Refused(message())),
+            _ => Err(NetworkError::Neutron {
+                status,
+                request: what.to_owned(),
+                message: endpoint::message(&error["message"]),
+                is_own: !error.is_null(),
+            }),
         }
     }
 
@@ -176,7 +166,7 @@ impl Api {
         let what = format!("GET {}", url.path());
         let response = endpoint::send(SERVICE, self.request(Method::GET, url).await?).await?;
         if response.status.is_server_error() {
-            return Err(NetworkError::Unavailable(format!("Neutron answers {}", response.status)));
+            return Err(NetworkError::Server { service: SERVICE, status: response.status });
         }
         self.body(&what, response).await
     }
@@ -223,7 +213,7 @@ impl Api {
 
 fn url(call: &Call<'_>, path: &[&str]) -> Result<Url, NetworkError> {
     let base = call.url()?;
-    let invalid = || NetworkError::Refused(format!("neutron.url is not a URL: {base}"));
+    let invalid = || NetworkError::NeutronUrl { url: base.clone() };
     let mut url =
         Url::parse(base.trim_end_matches('/').trim_end_matches("/v2.0")).map_err(|_| invalid())?;
     url.path_segments_mut().map_err(|()| invalid())?.pop_if_empty().push("v2.0").extend(path);
@@ -231,21 +221,5 @@ fn url(call: &Call<'_>, path: &[&str]) -> Result<Url, NetworkError> {
 }
 
 fn parse<T: DeserializeOwned>(value: &Value) -> Result<T, NetworkError> {
-    T::deserialize(value).map_err(|error| {
-        NetworkError::Refused(format!(
-            "Neutron's response is incomplete ({error}); check neutron.url, and that the \
-             conductor's user has the role `service`"
-        ))
-    })
-}
-
-fn login_error(error: LoginError) -> NetworkError {
-    let message = format!("{}; see [neutron] in the conductor's configuration", chain(&error));
-    match error {
-        LoginError::Unreachable(_) => NetworkError::Unavailable(message),
-        LoginError::Rejected(status) if status.is_server_error() => {
-            NetworkError::Unavailable(message)
-        }
-        _ => NetworkError::Refused(message),
-    }
+    T::deserialize(value).map_err(NetworkError::Incomplete)
 }

@@ -20,6 +20,7 @@ use uuid::Uuid;
 use self::api::{Api, Network, Port};
 use self::segments::PhysicalNetworks;
 use super::endpoint::InFlight;
+use super::error::PortFault;
 use super::{Call, NetworkError, Networks, NeutronConfig, unsupported};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -183,12 +184,12 @@ impl Neutron {
             return Ok(());
         }
         for _ in 0..POLLS_MAX {
-            let finding = if port.vif_type == "binding_failed" {
-                "binding_failed; check the local_link_connection and Neutron's log"
+            let fault = if port.vif_type == "binding_failed" {
+                PortFault::BindingFailed
             } else if port.host() != call.node.id.to_string() {
-                "it is no longer bound to the node"
+                PortFault::Unbound
             } else if !port.admin_state_up {
-                "it is disabled; enable it"
+                PortFault::Disabled
             } else if port.status == "ACTIVE" {
                 return Ok(());
             } else {
@@ -196,10 +197,9 @@ impl Neutron {
                 port = self.api.port(call, &port.id).await?.ok_or_else(|| missing(&port.id))?;
                 continue;
             };
-            let message = format!("Neutron has not connected port {}: {finding}", port.id);
-            return Err(NetworkError::Refused(message));
+            return Err(NetworkError::NotConnected { port: port.id, fault });
         }
-        Err(NetworkError::Unavailable(format!("Neutron port {} is {}", port.id, port.status)))
+        Err(NetworkError::PortPending { port: port.id, status: port.status })
     }
 
     async fn unbind(
