@@ -5,6 +5,7 @@
 //! It is refused, because it has forgotten its votes and acknowledgements.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
@@ -18,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 use uuid::Uuid;
 
-use crate::network::{from_message, to_message};
+use crate::network::{BadAddress, from_message, to_message};
 use crate::propose::Proposer;
 use crate::route::Route;
 use crate::standing::{Admission, MemberIdentity};
@@ -56,6 +57,19 @@ enum Verdict {
     Lost,
     /// Retry later, for the given reason.
     Wait(String),
+}
+
+/// A failed attempt to found or join a cluster. It is shown as what the member waits for.
+#[derive(Debug, thiserror::Error)]
+enum FormError {
+    #[error(transparent)]
+    Address(#[from] BadAddress),
+    #[error("member {id} to join: {}", status.message())]
+    Peer { id: MemberId, status: Status },
+    #[error(transparent)]
+    Admission(#[from] io::Error),
+    #[error(transparent)]
+    Raft(Box<dyn std::error::Error + Send + Sync>),
 }
 
 /// Joins or bootstraps a cluster, and assigns a new cluster its id.
@@ -121,11 +135,11 @@ impl Bootstrap {
                 }
                 Verdict::Form => match self.found().await {
                     Ok(()) => return,
-                    Err(reason) => self.identity.waits_for(reason),
+                    Err(error) => self.identity.waits_for(error.to_string()),
                 },
                 Verdict::Join => match self.admit_self().await {
                     Ok(()) => return,
-                    Err(reason) => self.identity.waits_for(reason),
+                    Err(error) => self.identity.waits_for(error.to_string()),
                 },
                 Verdict::Lost => {
                     let id = self.route.member_id;
@@ -144,14 +158,13 @@ impl Bootstrap {
     }
 
     /// Records the admission on every initial member, then initializes Raft.
-    async fn found(&self) -> Result<(), String> {
+    async fn found(&self) -> Result<(), FormError> {
         for (id, address) in self.members.iter().filter(|(id, _)| **id != self.route.member_id) {
-            let mut client = self.route.client(*id, address).map_err(|error| error.to_string())?;
-            let message = to_message(&()).map_err(|status| status.message().to_owned())?;
-            let mut request = Request::new(message);
+            let mut client = self.route.client(*id, address)?;
+            let failed = |status| FormError::Peer { id: *id, status };
+            let mut request = Request::new(to_message(&()).map_err(failed)?);
             request.set_timeout(ROLE_TIMEOUT);
-            let admitted = client.admit(request).await;
-            admitted.map_err(|status| format!("member {id} to join: {}", status.message()))?;
+            client.admit(request).await.map_err(failed)?;
         }
         self.admit_self().await?;
         let members: BTreeMap<_, _> = self
@@ -163,14 +176,14 @@ impl Bootstrap {
             Ok(()) => Ok(()),
             // An earlier attempt succeeded.
             Err(_) if matches!(self.route.raft.is_initialized().await, Ok(true)) => Ok(()),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(FormError::Raft(error.into())),
         }
     }
 
-    async fn admit_self(&self) -> Result<(), String> {
+    async fn admit_self(&self) -> Result<(), FormError> {
         let identity = self.identity.clone();
         let admitted = tokio::task::spawn_blocking(move || identity.admit()).await;
-        admitted.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+        Ok(admitted.map_err(io::Error::from)??)
     }
 
     async fn name(&self) -> Result<(), crate::propose::Refused> {
@@ -187,15 +200,12 @@ impl Bootstrap {
 pub(crate) async fn ask(
     route: &Route,
     members: &BTreeMap<MemberId, String>,
-) -> BTreeMap<MemberId, Result<Role, String>> {
+) -> BTreeMap<MemberId, Result<Role, Status>> {
     let others = members.iter().filter(|(id, _)| **id != route.member_id);
-    join_all(others.map(|(id, address)| async move {
-        let told = ask_one(route, *id, address).await;
-        (*id, told.map_err(|status| status.message().to_owned()))
-    }))
-    .await
-    .into_iter()
-    .collect()
+    join_all(others.map(|(id, address)| async move { (*id, ask_one(route, *id, address).await) }))
+        .await
+        .into_iter()
+        .collect()
 }
 
 async fn ask_one(route: &Route, id: MemberId, address: &str) -> Result<Role, Status> {
@@ -207,8 +217,8 @@ async fn ask_one(route: &Route, id: MemberId, address: &str) -> Result<Role, Sta
 }
 
 /// Chooses the next action from the peers' responses.
-fn verdict(roles: &BTreeMap<MemberId, Result<Role, String>>, is_first: bool) -> Verdict {
-    let told = |role: Role| roles.values().any(|told| *told == Ok(role));
+fn verdict(roles: &BTreeMap<MemberId, Result<Role, Status>>, is_first: bool) -> Verdict {
+    let told = |role: Role| roles.values().flatten().any(|told| *told == role);
     if told(Role::Voter) {
         return Verdict::Lost;
     }
@@ -220,7 +230,7 @@ fn verdict(roles: &BTreeMap<MemberId, Result<Role, String>>, is_first: bool) -> 
         .filter_map(|(id, told)| match told {
             Ok(Role::Unconfirmed) => Some(format!("member {id} to find a leader")),
             Ok(_) => None,
-            Err(reason) => Some(format!("a response from member {id} ({reason})")),
+            Err(status) => Some(format!("a response from member {id} ({})", status.message())),
         })
         .collect();
     match (waits.is_empty(), is_first) {
@@ -292,8 +302,8 @@ impl Leadership {
 mod tests {
     use super::*;
 
-    fn roles(told: &[Result<Role, &str>]) -> BTreeMap<MemberId, Result<Role, String>> {
-        let told = told.iter().map(|told| told.map_err(str::to_owned));
+    fn roles(told: &[Result<Role, &str>]) -> BTreeMap<MemberId, Result<Role, Status>> {
+        let told = told.iter().map(|told| told.map_err(Status::unavailable));
         (2..).map(MemberId).zip(told).collect()
     }
 

@@ -37,7 +37,7 @@ impl Removal {
             let others = self.others_without_leader();
             if !others.is_empty() {
                 let roles = ask(&self.route, &others).await;
-                let told = |role: Role| roles.values().any(|told| *told == Ok(role));
+                let told = |role: Role| roles.values().flatten().any(|told| *told == role);
                 if told(Role::Stranger) && !told(Role::Voter) && !told(Role::Learner) {
                     return self.identity.refuse(removed(self.route.member_id));
                 }

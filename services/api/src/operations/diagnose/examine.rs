@@ -1,12 +1,13 @@
 //! Derives findings from observations of the cluster. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use bessemer_proto::v1::{
     ClusterStatus, Conductor, ConductorCondition, Member, Node, ProcessVersion,
 };
-use bessemer_wire::quantity;
+use bessemer_wire::{ApiError, quantity};
 use prost_types::Timestamp;
 
 /// Clocks that differ by more give wrong times in history, and deadlines that come early or late.
@@ -59,13 +60,39 @@ impl Finding {
 /// A member and its reported status.
 pub(super) struct ExaminedMember {
     pub(super) member: Member,
-    pub(super) said: Result<MemberReport, String>,
+    pub(super) said: Result<MemberReport, NoReport>,
 }
 
 impl ExaminedMember {
     /// Whether it responds to the examining member, or at least to the leader.
     pub(super) fn is_there(&self) -> bool {
         self.said.is_ok() || self.member.up == Some(true)
+    }
+}
+
+/// The reason for which a member's status is unknown.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NoReport {
+    #[error("its version is too old to report its status to members")]
+    TooOld,
+    #[error(transparent)]
+    Call(#[from] ApiError),
+}
+
+/// No image cache has listed its images.
+#[derive(Debug)]
+pub(super) struct NoCache {
+    /// The URL and the error of each configured cache.
+    pub(super) errors: Vec<(String, ApiError)>,
+}
+
+impl fmt::Display for NoCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.errors.is_empty() {
+            return f.write_str("none is configured");
+        }
+        let errors = self.errors.iter().map(|(url, error)| format!("{url}: {error}"));
+        f.write_str(&Vec::from_iter(errors).join("; "))
     }
 }
 
@@ -83,7 +110,7 @@ pub(super) struct Observations {
     pub(super) processes: Vec<ProcessVersion>,
     pub(super) nodes: Vec<Node>,
     /// The number of images, or the error from listing them.
-    pub(super) images: Result<usize, String>,
+    pub(super) images: Result<usize, NoCache>,
     pub(super) now: SystemTime,
     /// Whether `bessemer init` set the site up.
     pub(super) has_hosts: bool,
@@ -274,7 +301,7 @@ fn versions(seen: &Observations) -> Vec<Finding> {
 fn one_member(
     subject: &mut Subject,
     member: &Member,
-    said: &Result<MemberReport, String>,
+    said: &Result<MemberReport, NoReport>,
     is_host: bool,
 ) {
     let Member { id, address, .. } = member;
@@ -532,11 +559,15 @@ mod tests {
         }
     }
 
+    fn failed(message: &str) -> NoReport {
+        ApiError::from(tonic::Status::unavailable(message)).into()
+    }
+
     #[test]
     fn reports_member_problems_by_severity() {
         check(vec![
             (
-                |seen| seen.members[2].said = Err("refused".into()),
+                |seen| seen.members[2].said = Err(failed("refused")),
                 vec![
                     (Problem, "member 3 at h3:1 does not answer: refused"),
                     (Warning, "2 of 3 voters"),
@@ -544,7 +575,7 @@ mod tests {
             ),
             (
                 |seen| {
-                    seen.members[2].said = Err("no such host".into());
+                    seen.members[2].said = Err(failed("no such host"));
                     seen.members[2].member.up = Some(true);
                 },
                 vec![(
@@ -558,7 +589,7 @@ mod tests {
             (
                 |seen| {
                     for at in [1, 2] {
-                        seen.members[at].said = Err("refused".into());
+                        seen.members[at].said = Err(failed("refused"));
                     }
                 },
                 vec![
@@ -622,7 +653,7 @@ mod tests {
                 ],
             ),
             (
-                |seen| seen.images = Err("none".into()),
+                |seen| seen.images = Err(NoCache { errors: Vec::new() }),
                 vec![(Problem, "no image cache answers: none")],
             ),
             (

@@ -21,7 +21,9 @@ use bessemer_secrets::{KeyRing, unusable_keys};
 use bessemer_wire::{ApiError, Failure};
 use futures::future::join_all;
 
-use self::examine::{ExaminedMember, Finding, MemberReport, Observations, Severity, examine};
+use self::examine::{
+    ExaminedMember, Finding, MemberReport, NoCache, NoReport, Observations, Severity, examine,
+};
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
 use crate::operations::site::inventory::Inventory;
@@ -121,9 +123,9 @@ impl Api {
             Ok(Some(status)) => Ok(MemberReport { skew: skew(&status, sent_at), status }),
             Ok(None) => {
                 member.up = Some(true);
-                Err("its version is too old to report its status to members".to_owned())
+                Err(NoReport::TooOld)
             }
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error.into()),
         };
         ExaminedMember { member, said }
     }
@@ -138,7 +140,7 @@ impl Api {
     }
 
     /// The number of distinct images, or the errors if no cache responds.
-    async fn count_images(&self) -> Result<usize, String> {
+    async fn count_images(&self) -> Result<usize, NoCache> {
         let mut digests = None;
         let mut errors = Vec::new();
         for cache in self.image_caches().held().await {
@@ -146,12 +148,10 @@ impl Api {
                 Ok(images) => digests
                     .get_or_insert_with(HashSet::new)
                     .extend(images.into_iter().map(|it| (it.manifest_digest, it.spec))),
-                Err(error) => errors.push(format!("{}: {error}", cache.url)),
+                Err(error) => errors.push((cache.url, error)),
             }
         }
-        let reason =
-            || if errors.is_empty() { "none is configured".to_owned() } else { errors.join("; ") };
-        digests.map(|digests| digests.len()).ok_or_else(reason)
+        digests.map(|digests| digests.len()).ok_or(NoCache { errors })
     }
 
     async fn nodes_with_problems(&self) -> Result<Vec<v1::Node>, ApiError> {
