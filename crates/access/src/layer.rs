@@ -3,6 +3,7 @@
 use std::task::{Context, Poll};
 
 use bessemer_proto::{CLUSTER_METADATA, VERSION_METADATA};
+use bessemer_runtime::deadline;
 use bessemer_runtime::tls::Peer;
 use bessemer_wire::Failure;
 use futures::future::BoxFuture;
@@ -11,8 +12,10 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use tonic::Status;
 use tonic::body::Body;
+use tonic::metadata::MetadataMap;
 use tower::{Layer, Service};
 
+use crate::oidc::Provider;
 use crate::{Guard, Refusal, SiteToken, Who, table};
 
 /// The metadata key of the caller's self-declared name, used when authentication is off.
@@ -101,7 +104,15 @@ async fn admitted(guard: &Guard, request: &Parts) -> Result<Who, Refusal> {
     let peer = request.extensions.get::<Peer>();
     let token = text(&request.headers, AUTHORIZATION.as_str()).and_then(bearer);
     let named = text(&request.headers, ACTOR_METADATA);
-    let who = guard.who(what, peer, token, named).await?;
+    let who = guard.who(what, peer, token, named);
+    // Only an identity provider's token can need an upstream call.
+    let time = token
+        .filter(|it| Provider::is_jwt(it))
+        .and_then(|_| deadline::of_call(&MetadataMap::from_headers(request.headers.clone())));
+    let who = match time {
+        Some(time) => deadline::scope(time, who).await?,
+        None => who.await?,
+    };
     guard.check(&who, what, need, peer.map(|peer| peer.address))?;
     Ok(who)
 }

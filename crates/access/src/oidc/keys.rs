@@ -3,6 +3,7 @@
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
+use bessemer_runtime::deadline;
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
 use tokio::sync::Mutex;
@@ -27,8 +28,8 @@ pub(super) struct Keys(Arc<Inner>);
 struct Inner {
     issuer: Issuer,
     known: RwLock<Option<Known>>,
-    /// The time of the last fetch. The lock serializes fetches.
-    fetched_at: Mutex<Option<Instant>>,
+    /// The end of the last fetch, and whether it succeeded. The lock serializes fetches.
+    last_fetch: Mutex<Option<(Instant, bool)>>,
 }
 
 #[derive(Debug, Clone)]
@@ -47,7 +48,7 @@ struct Key {
 
 impl Keys {
     pub(super) fn new(issuer: Issuer) -> Self {
-        Self(Arc::new(Inner { issuer, known: RwLock::default(), fetched_at: Mutex::default() }))
+        Self(Arc::new(Inner { issuer, known: RwLock::default(), last_fetch: Mutex::default() }))
     }
 
     /// The key that a token names, or the only matching one if it names none.
@@ -68,10 +69,13 @@ impl Keys {
             }
             return Ok(key.clone());
         }
-        self.fetch().await;
+        // The fetch outlives a request that gives up, so that the next one finds its result.
+        let keys = self.clone();
+        let fetch = tokio::spawn(async move { keys.fetch().await });
+        let fetched = tokio::time::timeout(deadline::limit(Duration::MAX), fetch).await;
         let issuer = self.0.issuer.url();
-        let known =
-            self.known().ok_or_else(|| TokenError::NoKeys { issuer: issuer.to_string() })?;
+        let known = self.known().filter(|_| matches!(fetched, Ok(Ok(true))));
+        let known = known.ok_or_else(|| TokenError::NoKeys { issuer: issuer.to_string() })?;
         let key = fitting(&known.keys, id, algorithm);
         key.cloned().ok_or_else(|| match id {
             Some(id) => TokenError::UnknownKey { id: id.to_string(), issuer: issuer.to_string() },
@@ -84,14 +88,15 @@ impl Keys {
         known.clone().filter(|known| known.since.elapsed() < TOO_OLD)
     }
 
-    /// Fetches the keys, unless that was done recently.
-    async fn fetch(&self) {
-        let mut fetched_at = self.0.fetched_at.lock().await;
-        if fetched_at.is_some_and(|at| at.elapsed() < FETCH_INTERVAL) {
-            return;
+    /// Fetches the keys, unless that was done recently. Returns whether they are current.
+    async fn fetch(&self) -> bool {
+        let mut last_fetch = self.0.last_fetch.lock().await;
+        if let Some((_, succeeded)) = last_fetch.filter(|it| it.0.elapsed() < FETCH_INTERVAL) {
+            return succeeded;
         }
         let issuer = self.0.issuer.url();
-        match self.0.issuer.keys().await {
+        let fetched = self.0.issuer.keys().await;
+        match &fetched {
             Ok(set) => {
                 let keys: Arc<[_]> = set.keys.iter().filter_map(Key::new).collect();
                 tracing::debug!(issuer, count = keys.len(), "the identity provider's keys");
@@ -104,7 +109,8 @@ impl Keys {
                 "cannot fetch the identity provider's keys; keeping the previous ones"
             ),
         }
-        *fetched_at = Some(Instant::now());
+        *last_fetch = Some((Instant::now(), fetched.is_ok()));
+        fetched.is_ok()
     }
 }
 
