@@ -4,6 +4,8 @@ pub(crate) mod conductors;
 pub(crate) mod hosts;
 pub(crate) mod image_caches;
 pub(crate) mod members;
+#[cfg(test)]
+pub(crate) mod tests;
 pub(crate) mod version;
 
 use std::time::Duration;

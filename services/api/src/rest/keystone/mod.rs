@@ -29,6 +29,10 @@ use crate::operations::api::now;
 /// cache.
 const VALIDATIONS_MAX: usize = 16;
 
+/// The time for a request's tokens, including its wait behind other requests. It allows a
+/// validation, a new login and the repeated validation their 10 seconds each.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// A token that Keystone has examined, and that is not accepted.
 #[derive(Debug, thiserror::Error)]
 enum TokenError {
@@ -139,13 +143,16 @@ impl Keystone {
         token: &str,
         service_token: Option<&str>,
     ) -> Result<Result<TokenInfo, TokenError>, KeystoneError> {
-        if let Some(service_token) = service_token
-            && !self.token_info(service_token, false).await?.is_some_and(|it| it.is_service)
-        {
-            return Ok(Err(TokenError::NoService));
-        }
-        let token_info = self.token_info(token, service_token.is_some()).await?;
-        Ok(token_info.ok_or(TokenError::Unknown))
+        let check = async {
+            if let Some(service_token) = service_token
+                && !self.token_info(service_token, false).await?.is_some_and(|it| it.is_service)
+            {
+                return Ok(Err(TokenError::NoService));
+            }
+            let token_info = self.token_info(token, service_token.is_some()).await?;
+            Ok(token_info.ok_or(TokenError::Unknown))
+        };
+        tokio::time::timeout(CHECK_TIMEOUT, check).await.unwrap_or(Err(KeystoneError::TimedOut))
     }
 
     async fn token_info(
@@ -185,5 +192,34 @@ impl Keystone {
         let mut response = fault.into_response();
         answer::set(&mut response, WWW_AUTHENTICATE, &format!("Keystone uri=\"{}\"", self.uri));
         response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+    use serde_json::json;
+
+    use super::*;
+    use crate::upstream::tests::{BEHAVIOURS, peer};
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_do_not_queue_behind_a_failed_keystone() {
+        bessemer_runtime::install_tls_provider();
+        let password = tempfile::NamedTempFile::new().unwrap();
+        for behaviour in BEHAVIOURS {
+            let url = format!("http://{}", peer(behaviour).await);
+            let table =
+                json!({"auth_url": url, "username": "ironic", "password_file": password.path()});
+            let keystone = Keystone::try_new(&serde_json::from_value(table).unwrap()).unwrap();
+            let started = Instant::now();
+            for result in join_all((0..20).map(|_| keystone.checked("token", None))).await {
+                let error = result.unwrap_err();
+                let is_named = matches!(error, KeystoneError::Login(_) | KeystoneError::TimedOut);
+                assert!(is_named, "{behaviour}: {error}");
+            }
+            // The clock is virtual. Each login that times out takes 10 of its seconds.
+            assert!(started.elapsed() < CHECK_TIMEOUT + Duration::from_secs(1), "{behaviour}");
+        }
     }
 }

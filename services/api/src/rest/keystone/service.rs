@@ -44,6 +44,8 @@ struct Credentials {
 pub(super) enum KeystoneError {
     #[error("Keystone does not answer")]
     Silent(#[from] reqwest::Error),
+    #[error("Keystone has not validated the token in time")]
+    TimedOut,
     #[error(transparent)]
     Login(#[from] LoginError),
     #[error(

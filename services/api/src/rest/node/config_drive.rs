@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bessemer_proto::v1;
-use bessemer_runtime::chain;
 use bessemer_runtime::proxy::Proxy;
+use bessemer_runtime::{chain, deadline};
 use reqwest::redirect::Policy;
 use reqwest::{StatusCode, Url};
 use serde_json::Value;
@@ -52,7 +52,7 @@ async fn fetch(url: Url, proxy: &Proxy) -> Result<Vec<u8>, Fault> {
     };
     let http = proxy
         .apply(bessemer_runtime::http_client())
-        .timeout(FETCH_LIMIT)
+        .timeout(deadline::limit(FETCH_LIMIT))
         .redirect(Policy::none())
         .build()
         .map_err(failed)?;
@@ -80,6 +80,19 @@ fn wrong(what: &str) -> Fault {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::upstream::tests::{BEHAVIOURS, peer};
+
+    #[tokio::test]
+    async fn download_ends_at_the_deadline_of_its_request() {
+        bessemer_runtime::install_tls_provider();
+        for behaviour in BEHAVIOURS {
+            let url = format!("http://{}", peer(behaviour).await);
+            let proxy = Proxy::default();
+            let download = deadline::scope(Duration::ZERO, fetch(url.parse().unwrap(), &proxy));
+            let fault = tokio::time::timeout(FETCH_LIMIT / 2, download).await.unwrap().unwrap_err();
+            assert!(fault.message().starts_with("configdrive cannot be fetched"), "{fault:?}");
+        }
+    }
 
     #[test]
     fn allows_only_configured_url_prefixes() {
