@@ -41,7 +41,7 @@ impl Api {
         request: v1::CreateRolloutRequest,
     ) -> Result<v1::OrderPreview, ApiError> {
         let state = self.state(Freshness::Latest).await?;
-        let RolloutRequest { spec, nodes, terms, .. } =
+        let RolloutRequest { spec, nodes, terms, warning, .. } =
             self.asked(requester, &state, &request).await?;
         let [node] = nodes[..] else {
             let count = nodes.len().to_string();
@@ -49,7 +49,7 @@ impl Api {
         };
         let mut preview = preview_turn(&state, &spec, &terms, node)?;
         preview.facts.clear();
-        preview.notes.extend(terms.first_boot_warning);
+        preview.notes.extend(terms.first_boot_warning.into_iter().chain(warning));
         Box::pin(self.checked_preview(requester, &state, preview)).await
     }
 
@@ -180,6 +180,7 @@ struct RolloutRequest {
     nodes: Vec<NodeId>,
     image_bytes: Option<u64>,
     terms: Terms,
+    warning: Option<String>,
 }
 
 impl Api {
@@ -190,11 +191,11 @@ impl Api {
         request: &v1::CreateRolloutRequest,
     ) -> Result<v1::Rollout, ApiError> {
         let state = self.state(Freshness::Latest).await?;
-        let RolloutRequest { spec, nodes, image_bytes, terms } =
+        let RolloutRequest { spec, nodes, image_bytes, terms, warning } =
             self.asked(requester, &state, request).await?;
         let plan = state.plan_rollout_with(&spec, &nodes, image_bytes, &terms)?;
         let mut kept = kept_by_rebuilds(&state, &spec, &plan.nodes, &terms);
-        kept.extend(allocated(&state, &spec, &plan.nodes));
+        kept.extend(allocated(&state, &spec, &plan.nodes).into_iter().chain(warning));
         let id = RolloutId::new(new_id(&request.id)?);
         let planned = Rollout::new(id, spec, plan, caller.actor, now());
         let mut message = rollout::whole_to_proto(&state, &planned);
@@ -226,7 +227,7 @@ impl Api {
             return Ok(first);
         }
         refuse_late_repeat(&state, caller.command_id)?;
-        let RolloutRequest { spec, nodes, image_bytes, terms } =
+        let RolloutRequest { spec, nodes, image_bytes, terms, .. } =
             self.asked(requester, &state, request).await?;
         let spec = Box::new(spec);
         let body = CommandBody::CreateRollout { rollout: new, spec, nodes, image_bytes }
@@ -260,7 +261,7 @@ impl Api {
         };
         let first = nodes.first().and_then(|id| state.node(*id));
         let purpose = Purpose::Rollout { first, interface: interface.unwrap_or_default() };
-        let Checked { spec, content, mut image } =
+        let Checked { spec, content, mut image, warning } =
             self.check_request(requester, state, purpose, given.clone()).await?;
         let spec = rollout::spec_with_deployment(request, |_| Ok(spec))?;
         let mut terms = reset_terms(&request.reset, spec.verb == Verb::Rebuild)?;
@@ -276,7 +277,7 @@ impl Api {
         if let Ok(plan) = state.plan_rollout_with(&spec, &nodes, image_bytes, &terms) {
             self.check_rollout(state, &spec, &plan.nodes, image.as_ref())?;
         }
-        Ok(RolloutRequest { spec, nodes, image_bytes, terms })
+        Ok(RolloutRequest { spec, nodes, image_bytes, terms, warning })
     }
 
     /// Refuses a rollout that cannot succeed: a canary would fail, or every node would. Any other

@@ -47,12 +47,13 @@ impl Api {
         };
         let caches = self.image_caches();
         let described = deadline::scope(TIMEOUT, caches.describe(&request)).await;
+        let error = described.as_ref().err().map(|it| format!(" ({it})")).unwrap_or_default();
         let finding = match described.ok().and_then(|it| it.has_changed) {
             Some(false) => return None,
             Some(true) => format!("{change}; the rebuild installs the previous content"),
             None => format!(
-                "it could not be checked whether {change}; the rebuild installs the previous \
-                 content, or fails if neither a cache nor the source has that"
+                "it could not be checked whether {change}{error}; the rebuild installs the \
+                 previous content, or fails if neither a cache nor the source has that"
             ),
         };
         Some(format!("{finding}; --reset content reads the source again"))

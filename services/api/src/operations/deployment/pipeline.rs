@@ -36,6 +36,8 @@ pub(crate) struct Checked {
     pub(crate) content: Content,
     /// That image.
     pub(crate) image: Option<v1::Image>,
+    /// The failure of an optional read.
+    pub(crate) warning: Option<String>,
 }
 
 /// The sources whose digest is read when the order is given, instead of when it runs.
@@ -59,7 +61,8 @@ impl Api {
     ) -> Result<Checked, ApiError> {
         let resolved = Box::pin(self.resolve(requester, purpose, given)).await?;
         let spec = self.check_resolved(state, purpose, &resolved.spec)?;
-        Ok(Checked { spec, content: resolved.content(), image: resolved.image })
+        let content = resolved.content();
+        Ok(Checked { spec, content, image: resolved.image, warning: resolved.warning })
     }
 
     /// The part of [`Self::check_request`] without I/O: defaults, checks and deploy templates.

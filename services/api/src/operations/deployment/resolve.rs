@@ -24,6 +24,8 @@ pub(super) struct Resolved {
     pub(super) spec: v1::DeploymentSpec,
     /// The prepared image, if it was looked up.
     pub(super) image: Option<v1::Image>,
+    /// The failure of an optional read.
+    pub(super) warning: Option<String>,
 }
 
 impl Resolved {
@@ -46,8 +48,9 @@ impl Api {
         purpose: Purpose<'_>,
         mut given: v1::DeploymentSpec,
     ) -> Result<Resolved, ApiError> {
+        let mut warning = None;
         if let Purpose::Deploy(node) | Purpose::Rollout { first: Some(node), .. } = purpose {
-            Box::pin(self.detect_container(requester, node, &mut given)).await;
+            warning = Box::pin(self.detect_container(requester, node, &mut given)).await;
         }
         // An adoption writes no config drive.
         let checks_drive = !requester.expects_ironic && !matches!(purpose, Purpose::Adopt(_));
@@ -55,7 +58,7 @@ impl Api {
             config_drive::check(drive).await.map_err(|it| it.under("deployment.config_drive"))?;
             ssh_key::share_with_bootc(&mut given);
         }
-        self.resolve_image(requester, given).await
+        Ok(Resolved { warning, ..self.resolve_image(requester, given).await? })
     }
 
     async fn resolve_image(
@@ -72,7 +75,7 @@ impl Api {
         if image.is_some() && given.image_download_source.is_empty() {
             ImageDownloadSource::Local.as_str().clone_into(&mut given.image_download_source);
         }
-        Ok(Resolved { spec: self.examine_image(project, given).await?, image })
+        Ok(Resolved { spec: self.examine_image(project, given).await?, image, warning: None })
     }
 
     /// Replaces the name or id of a prepared image by its source and checksum.

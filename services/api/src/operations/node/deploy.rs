@@ -152,6 +152,7 @@ impl Api {
             let reads_info = is_rest && has_changed_hands && describes_deployment(seen);
             let has_its_drive = reads_info && has_stored_drive(self.keys.as_ref(), seen, &given);
             let mut checked = self.check_request(requester, state, purpose, given).await?;
+            warnings.extend(checked.warning.take());
             from.request(&checked.spec);
             if reads_info {
                 from.read_instance_info(seen, &checked.spec, has_its_drive);
