@@ -52,6 +52,20 @@ async fn failed_image_cache_is_not_blamed_on_the_member() {
 }
 
 #[tokio::test]
+async fn list_of_images_names_a_failed_cache() {
+    join_all(BEHAVIOURS.map(async |behaviour| {
+        let dir = tempfile::tempdir().unwrap();
+        let url = peer(behaviour).await;
+        let api = Running::start_by(dir.path(), |it| it.image_caches = vec![url.clone()]).await;
+        let client = api.client.clone().with_deadline(Duration::ZERO);
+        let result = client.list_images(v1::ListImagesRequest {}).await;
+        assert!(format!("{result:?}").contains(&url), "{behaviour}: {result:?}");
+        assert_eq!(why(result), "NO_IMAGE_CACHE/", "{behaviour}");
+    }))
+    .await;
+}
+
+#[tokio::test]
 async fn failed_conductor_is_not_blamed_on_the_member() {
     join_all(BEHAVIOURS.map(async |behaviour| {
         let dir = tempfile::tempdir().unwrap();
