@@ -560,7 +560,8 @@ mod tests {
     }
 
     fn failed(message: &str) -> NoReport {
-        ApiError::from(tonic::Status::unavailable(message)).into()
+        let message = message.to_owned();
+        ApiError::from(bessemer_wire::Failure::NotYetSupported { message }).into()
     }
 
     #[test]
