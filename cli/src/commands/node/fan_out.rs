@@ -185,10 +185,10 @@ impl Change {
             [(self.version.version != 0, "--version"), (self.mutation.is_given(), "--command-id")]
         {
             if is_given {
-                let count = nodes.len();
-                return Err(Failure::refused(format!(
-                    "{option} requires a single node, but {count} are selected"
-                )));
+                return Err(Failure::refused(match nodes.len() {
+                    1 => format!("{option} requires a single node by its name or id"),
+                    count => format!("{option} requires a single node, but {count} are selected"),
+                }));
             }
         }
         let began = Instant::now();
