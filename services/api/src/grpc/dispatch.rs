@@ -48,8 +48,10 @@ type Function<In, Out> = fn(Arc<Api>, Requester, In) -> Reply<Out>;
 /// A request up to this size cannot take much memory, whatever it holds.
 const UNCHECKED_BYTES: usize = 256;
 
-/// Previews that only gRPC offers. An operation that other front ends call sets its own deadline.
-const BRIEF_METHODS: [&str; 3] = ["compare_deployment", "plan_rollout", "preview_rollout_turn"];
+/// Previews and checks that only gRPC offers. An operation that other front ends call sets its own
+/// deadline.
+const BRIEF_METHODS: [&str; 4] =
+    ["compare_deployment", "create_rollout", "plan_rollout", "preview_rollout_turn"];
 
 const OLDER_CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 
