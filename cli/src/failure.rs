@@ -53,6 +53,11 @@ impl Failure {
         self
     }
 
+    /// Whether the request was refused, so that nothing has changed.
+    pub(crate) fn is_refusal(&self) -> bool {
+        self.exit == Exit::Refused
+    }
+
     /// For a failure after the cluster has accepted a change: exit code 2 would claim that nothing
     /// has changed.
     #[must_use]

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use bessemer_proto::message;
 use bessemer_proto::v1::health_check::{CallBack, Kind};
-
-use bessemer_proto::v1::{CreateRolloutRequest, HealthCheck, Rollout, RolloutSpec};
+use bessemer_proto::v1::{
+    CreateRolloutRequest, GetRolloutRequest, HealthCheck, Rollout, RolloutSpec,
+};
 
 use super::{follow, label, status, view};
 use crate::arguments::{Mutation, Wait, duration};
@@ -152,6 +154,39 @@ impl RolloutArguments {
 
 impl Apply {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let begun = match self.start(session).await {
+            Ok(Some(begun)) => begun,
+            Ok(None) => return Ok(()),
+            Err(failure) => return Err(self.as_repeat(session, failure).await),
+        };
+        let id = begun.metadata.clone().unwrap_or_default().id;
+        if self.wait.wait || self.asked.details.wait_for_boot {
+            return follow::until_ended(session, &id, &self.wait).await;
+        }
+        if !session.format.is_prose() {
+            return session.format.show(&begun, &view::ROLLOUTS);
+        }
+        let name = label(&begun);
+        print(&format!(
+            "\nrollout {name} has begun; `bessemer rollout status {name} --wait` follows it\n"
+        ))
+    }
+
+    /// A rollout takes its nodes out of the state that selected them, so its repeat can fail before
+    /// the member sees the command id. The error then names that rollout.
+    async fn as_repeat(&self, session: &Session, failure: Failure) -> Failure {
+        if !self.mutation.is_given() || !failure.is_refusal() {
+            return failure;
+        }
+        let request = message!(GetRolloutRequest { rollout: self.mutation.command_id() });
+        let Ok(earlier) = session.client.get_rollout(request).await else { return failure };
+        let name = label(&earlier);
+        Failure::refused(format!("this --command-id has started rollout {name}; nothing was done"))
+            .hint(format!("`bessemer rollout status {name} --wait` follows it"))
+    }
+
+    /// Shows the plan, and starts the rollout unless this is a dry run.
+    async fn start(&self, session: &Session) -> Result<Option<Rollout>, Failure> {
         let command_id = self.mutation.command_id();
         let mut request = CreateRolloutRequest { command_id, ..self.asked.request(session).await? };
         let plan = session.client.plan_rollout(request.clone()).await?;
@@ -163,7 +198,7 @@ impl Apply {
         }
 
         if is_dry_run {
-            return self.asked.preview(session, request, &plan).await;
+            return self.asked.preview(session, request, &plan).await.map(|()| None);
         }
         let count = status(&plan).pending_count as usize;
         if count > self.max_nodes {
@@ -179,17 +214,6 @@ impl Apply {
         if let Some((argument, image)) = self.asked.image.as_deref().zip(image) {
             crate::commands::upload::if_needed(session, argument, image).await?;
         }
-        let begun = session.client.create_rollout(request).await?;
-        let id = begun.metadata.clone().unwrap_or_default().id;
-        if self.wait.wait || self.asked.details.wait_for_boot {
-            return follow::until_ended(session, &id, &self.wait).await;
-        }
-        if !session.format.is_prose() {
-            return session.format.show(&begun, &view::ROLLOUTS);
-        }
-        let name = label(&begun);
-        print(&format!(
-            "\nrollout {name} has begun; `bessemer rollout status {name} --wait` follows it\n"
-        ))
+        Ok(Some(session.client.create_rollout(request).await?))
     }
 }

@@ -184,6 +184,11 @@ impl ApiError {
                 "an order with this id was accepted before, as operation {}; nothing was done",
                 self.field("operation")?
             ),
+            Cause::IdUsed => format!(
+                "this command id has started rollout {}; nothing was done, and only a new rollout \
+                 needs a new id",
+                self.field("rollout")?
+            ),
             _ if self.is_shortage() => format!("no node was allocated: {}", self.failure()?),
             _ => return None,
         })

@@ -10,7 +10,9 @@ use bessemer_domain::model::rollout::{
     HealthCheckKind, NODES_MAX, Rollout, RolloutSpec, RolloutVerb,
 };
 use bessemer_domain::queries::preview::preview_turn;
-use bessemer_domain::{Cause, CommandBody, Details, Invalid, Refused, Rejection, State, Subject};
+use bessemer_domain::{
+    Accepted, Cause, CommandBody, Details, Invalid, Refused, Rejection, State, Subject,
+};
 use bessemer_proto::v1;
 use bessemer_wire::{ApiError, rollout};
 use uuid::Uuid;
@@ -223,10 +225,10 @@ impl Api {
         let state = self.state(Freshness::Latest).await?;
         // A retry has the first outcome, whatever its names mean by now.
         let first = self.ledger.look(|it| it.first_result(caller.command_id, caller.fingerprint));
-        if let Some(Subject::Rollout(first)) = first.transpose()?.and_then(|it| it.subject) {
+        if let Some(Ok(Accepted { subject: Some(Subject::Rollout(first)), .. })) = first {
             return Ok(first);
         }
-        refuse_late_repeat(&state, caller.command_id)?;
+        refuse_repeat(&state, caller.command_id, first.and_then(Result::err))?;
         let RolloutRequest { spec, nodes, image_bytes, terms, .. } =
             self.asked(requester, &state, request).await?;
         let spec = Box::new(spec);
@@ -380,10 +382,12 @@ pub(crate) fn newest_first(state: &State) -> Vec<&Rollout> {
     rollouts
 }
 
-/// A rollout by its id, or the newest one of that name.
+/// A rollout by its id or that of its command, or the newest one of that name.
 pub(crate) fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Rollout, ApiError> {
     let found = match reference.parse() {
-        Ok(id) => state.rollout(id),
+        Ok(id) => {
+            state.rollout(id).or_else(|| state.rollout(started_by(state, id.as_uuid().into())?))
+        }
         Err(_) if reference.is_empty() => {
             return Err(Invalid::new("rollout", "", "is required: a UUID or name").into());
         }
@@ -403,17 +407,25 @@ fn id_for(command: CommandId) -> RolloutId {
     Uuid::from_u64_pair(Uuid::now_v7().as_u64_pair().0, derived.as_u64_pair().1).into()
 }
 
-/// Refuses a command that has started a rollout, once its outcome is forgotten.
-fn refuse_late_repeat(state: &State, command: CommandId) -> Result<(), Refused> {
+/// The rollout whose id [`id_for`] has made from this command id.
+fn started_by(state: &State, command: CommandId) -> Option<RolloutId> {
     let mark = |id: RolloutId| id.as_uuid().as_u64_pair().1;
     let own = mark(id_for(command));
-    let earlier =
-        state.subjects().find(|it| matches!(it, Subject::Rollout(id) if mark(*id) == own));
-    let Some(Subject::Rollout(id)) = earlier else { return Ok(()) };
-    let rejection = Rejection::AlreadyExists {
+    state.subjects().find_map(|subject| match subject {
+        Subject::Rollout(id) if mark(id) == own => Some(id),
+        _ => None,
+    })
+}
+
+/// Refers a repeated command to the rollout that it has started. `first` is the refusal of a
+/// request that differs from the first one, as it does if a selector now has other matches.
+fn refuse_repeat(state: &State, command: CommandId, first: Option<Refused>) -> Result<(), Refused> {
+    let Some(id) = started_by(state, command) else { return first.map_or(Ok(()), Err) };
+    let late = || Rejection::AlreadyExists {
         field: "command_id".to_owned(),
         value: command.to_string(),
-        holder: format!("rollout {id}; a new rollout needs a new command id"),
+        holder: format!("rollout {id}"),
     };
+    let rejection = first.map_or_else(late, |it| it.rejection);
     Err(Refused::new(rejection, Details::from(Cause::IdUsed).with("rollout", id.to_string())))
 }

@@ -221,6 +221,12 @@ async fn command_id_of_an_earlier_rollout_starts_no_other() {
     });
     let (first, _first_dir) = site().await;
     let id = first.client.create_rollout(request.clone()).await.unwrap().metadata.unwrap().id;
+    let by_command = message!(v1::GetRolloutRequest { rollout: request.command_id.clone() });
+    assert_eq!(first.client.get_rollout(by_command).await.unwrap().metadata.unwrap().id, id);
+    let others = v1::CreateRolloutRequest { nodes: vec!["b".into()], ..request.clone() };
+    let refused = first.client.create_rollout(others).await;
+    assert!(refused.as_ref().is_err_and(|it| it.to_string().contains(&id)), "{refused:?}");
+    assert_eq!(why(refused), "COMMAND_ID_REUSED/ID_USED");
     // This site has that rollout without its outcome, as the first one has after ten minutes.
     let (later, _later_dir) = site().await;
     let same = v1::CreateRolloutRequest {

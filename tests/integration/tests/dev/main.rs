@@ -161,6 +161,21 @@ async fn history_is_exported_checked_and_replayed_without_the_cluster() {
 }
 
 #[tokio::test]
+async fn repeat_of_a_rollout_by_selector_names_the_first() {
+    let data = tempfile::tempdir().unwrap();
+    let dev = Dev::start(&["--listen", "127.0.0.1:0", "--machines", "1"], data.path()).await;
+    dev.json("node manage machine-1 --wait --timeout 50s").await;
+    dev.json("node provide machine-1 --wait --timeout 50s").await;
+    let line = "rollout apply --name first --select state=available --deploy-interface fake \
+                --command-id 0192f1a6-0000-7000-8000-000000000001 --wait --timeout 50s";
+    dev.json(line).await;
+    let repeat = dev.bessemer(line).await;
+    assert_eq!(repeat.status.code(), Some(2), "{repeat:?}");
+    assert!(said(&repeat).contains("has started rollout first"), "{}", said(&repeat));
+    assert_eq!(dev.json("rollout list").await.as_array().unwrap().len(), 1);
+}
+
+#[tokio::test]
 async fn command_acts_on_multiple_nodes() {
     let data = tempfile::tempdir().unwrap();
     let dev = Dev::start(&["--listen", "127.0.0.1:0", "--machines", "3"], data.path()).await;
@@ -189,6 +204,7 @@ async fn command_acts_on_multiple_nodes() {
             "node manage machine-[1-2] --version 4",
             "--version requires a single node, but 2 are selected",
         ),
+        ("node manage --select name=machine-1 --version 4", "a single node by its name or id"),
         ("node manage machine-[2-1]", "goes backwards"),
         ("node manage --select colour=red", "`colour` is not one of"),
         ("node manage --select state=active", "no node matches --select"),
