@@ -47,18 +47,20 @@ def show(message: Msg) -> None:
 
 async def follow(connection: Client) -> None:
     """Fails if the consumer is lost, as it is when the stream is rebuilt."""
-    subscription = await connection.jetstream().subscribe(
-        "bessemer.events.node.*", stream="BESSEMER_EVENTS", durable="failed-steps", manual_ack=True
+    # A push consumer would stay bound to the connection of a host that has lost power.
+    subscription = await connection.jetstream().pull_subscribe(
+        "bessemer.events.node.*", stream="BESSEMER_EVENTS", durable="step-failures"
     )
     try:
         while True:
             try:
-                message = await subscription.next_msg(timeout=10)
-            except nats.errors.TimeoutError:
+                messages = await subscription.fetch(100, timeout=10)
+            except asyncio.TimeoutError:  # noqa: UP041, for Python 3.10
                 await subscription.consumer_info()
                 continue
-            show(message)
-            await message.ack()
+            for message in messages:
+                show(message)
+                await message.ack()
     finally:
         await subscription.unsubscribe()
 
