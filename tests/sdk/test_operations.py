@@ -3,7 +3,7 @@
 import pickle
 
 from bessemer import OperationFailed, Refused, TimedOut, Unavailable, Unreachable
-from bessemer.v1.node_pb2 import NodeOrder
+from bessemer.v1.node_pb2 import GetNodeHealthRequest, NodeOrder
 from bessemer.v1.operation_pb2 import Operation, WatchOperationsRequest, WatchOperationsResponse
 
 from .clients import ClientCase
@@ -34,6 +34,12 @@ class Operations(ClientCase):
         with self.assertRaises(TimedOut) as caught:
             self.client.nodes.SubmitOrder(NodeOrder(), timeout=2)
         self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).reason, "NO_IMAGE_CACHE")
+
+    def test_read_keeps_an_answer_beside_a_silent_member(self):
+        self.member.on("GetNodeHealth", fail(reason="NO_CONDUCTOR_ONLINE")).on("GetNodeHealth", hang)
+        with self.assertRaises(TimedOut) as caught:
+            self.client.nodes.GetNodeHealth(GetNodeHealthRequest(), timeout=2)
+        self.assertEqual(caught.exception.reason, "NO_CONDUCTOR_ONLINE")
 
     def test_wait_polls_an_older_member(self):
         self.member.on("WaitOperation", fail("UNIMPLEMENTED")).on("GetOperation", Operation(state="succeeded"))

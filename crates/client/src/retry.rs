@@ -28,6 +28,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Previews and probes, which report a failed service within seconds, whatever the deadline.
 const BRIEF_PREFIXES: [&str; 4] = ["preview_", "probe_", "plan_", "compare_"];
 
+/// The other calls that change nothing.
+const READ_PREFIXES: [&str; 3] = ["get_", "list_", "validate_"];
+
 pub(crate) fn attempt_timeout(operation: &str) -> Duration {
     if SLOW_METHODS.contains(&operation) { SLOW_ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT }
 }
@@ -41,7 +44,7 @@ pub(crate) struct Attempts {
     backoff: Backoff,
     /// The start of the latest attempt.
     attempted: Instant,
-    /// The latest error that a member has sent itself, unless an attempt has timed out since.
+    /// The latest error that a member has sent itself, unless a change has timed out since.
     answer: Option<Status>,
 }
 
@@ -64,6 +67,10 @@ impl Attempts {
         self.attempted = self.started;
         self.answer = None;
         self.backoff.reset();
+    }
+
+    fn is_read(&self) -> bool {
+        READ_PREFIXES.iter().chain(&BRIEF_PREFIXES).any(|it| self.operation.starts_with(it))
     }
 
     /// Adds the time since the first attempt to a retry, so that the server can refuse a late one
@@ -107,7 +114,7 @@ impl Attempts {
         );
         if status.get_details_error_info().is_some() {
             self.answer = Some(status.clone());
-        } else if status.code() == Code::DeadlineExceeded {
+        } else if status.code() == Code::DeadlineExceeded && !self.is_read() {
             // That attempt may have taken effect.
             self.answer = None;
         }
@@ -179,6 +186,20 @@ impl Client {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn only_a_read_keeps_an_answer_beside_a_silent_member() {
+        let urls = ["http://127.0.0.1:1", "http://127.0.0.1:2"];
+        let client = Client::new(&urls).unwrap().with_deadline(Duration::ZERO);
+        for (operation, reason) in [("get_node", Some("NO_IMAGE_CACHE")), ("deploy_node", None)] {
+            let details = tonic_types::ErrorDetails::with_error_info("NO_IMAGE_CACHE", "", []);
+            let answer = Status::with_error_details(Code::Unavailable, "", details);
+            let mut attempts = Attempts::new(operation);
+            attempts.failed(&client, 0, answer).await.unwrap();
+            let error = attempts.failed(&client, 1, Status::deadline_exceeded("")).await;
+            assert_eq!(error.unwrap_err().reason(), reason, "{operation}");
+        }
+    }
 
     #[test]
     fn retries_carry_elapsed_time() {

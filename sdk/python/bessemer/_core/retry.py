@@ -20,6 +20,7 @@ PAUSE_MAX_SECONDS = 1.0
 # Previews and probes report a failed service within this time.
 BRIEF_SECONDS = 9.0
 _BRIEF_PREFIXES = ("Preview", "Probe", "Plan", "Compare")
+_READ_PREFIXES = ("Get", "List", "Validate", *_BRIEF_PREFIXES)
 
 _log = logging.getLogger("bessemer")
 
@@ -63,7 +64,7 @@ class Attempts:
         if failure.info.reason:
             self._answer = failure
         self._last_error = (self._answer or failure).message
-        if failure.code is StatusCode.DEADLINE_EXCEEDED:
+        if failure.code is StatusCode.DEADLINE_EXCEEDED and not self._name.startswith(_READ_PREFIXES):
             # That attempt may have taken effect.
             self._answer = None
         now = time.monotonic()
