@@ -125,4 +125,8 @@ causes! {
     ///
     /// Remedy: do not reboot the host without preparing it again.
     RebootEnded = "REBOOT_ENDED", None;
+    /// The conductors that could read this BMC are offline.
+    ///
+    /// Remedy: start a conductor of the group, and retry.
+    ConductorOffline = "CONDUCTOR_OFFLINE", Some(Remedy::CheckServices);
 }

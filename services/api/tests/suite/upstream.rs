@@ -9,7 +9,7 @@ use bessemer_proto::{message, v1};
 use futures::future::join_all;
 use tokio::net::TcpListener;
 
-use crate::member::Running;
+use crate::member::{CONDUCTOR, Running};
 use crate::orders::why;
 
 const BEHAVIOURS: [&str; 3] = ["silent", "refusing", "slow"];
@@ -87,4 +87,19 @@ async fn failed_conductor_is_not_blamed_on_the_member() {
         assert_eq!(why(result), "CONDUCTOR_UNREACHABLE/", "{behaviour}");
     }))
     .await;
+}
+
+#[tokio::test]
+async fn probe_tells_an_offline_conductor_from_an_unknown_group() {
+    let dir = tempfile::tempdir().unwrap();
+    let api = Running::start(dir.path()).await;
+    api.register_with(&["redfish"]).await;
+    let conductor = ConductorId::try_new(CONDUCTOR).unwrap();
+    let expiry = CommandBody::ExpireConductor { conductor, incarnation: api.incarnation };
+    api.command(expiry).await.unwrap();
+    for (group, expected) in [("", "INVALID_FIELD/CONDUCTOR_OFFLINE"), ("other", "INVALID_FIELD/")]
+    {
+        let request = message!(v1::ProbeBmcRequest { conductor_group: group.into() });
+        assert_eq!(why(api.client.probe_bmc(request).await), expected);
+    }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_domain::Invalid;
 use bessemer_domain::model::ids::NodeName;
 use bessemer_domain::model::node::{HardwareType, SystemIdentity};
 use bessemer_domain::model::port::identifies;
+use bessemer_domain::{Cause, Invalid};
 use bessemer_proto::v1;
 use bessemer_wire::spec::node_name_for;
 use bessemer_wire::{ApiError, json};
@@ -48,9 +48,13 @@ impl Api {
         let state = self.state(Freshness::Latest).await?;
         let group = request.conductor_group.to_lowercase();
         let reason = "has no online conductor that can read a Redfish BMC";
-        let mut result = Err(Invalid::new("conductor_group", &group, reason).into());
-        for conductor in state.conductors() {
-            if conductor.online && conductor.drives(&group, HardwareType::Redfish.as_str()) {
+        let invalid = ApiError::from(Invalid::new("conductor_group", &group, reason));
+        let redfish = HardwareType::Redfish.as_str();
+        let able: Vec<_> = state.conductors().filter(|it| it.drives(&group, redfish)).collect();
+        let mut result =
+            Err(if able.is_empty() { invalid } else { invalid.because(Cause::ConductorOffline) });
+        for conductor in able {
+            if conductor.online {
                 let address = &conductor.registration.address;
                 result = conductors::probe(&self.transport, address, request.clone()).await;
                 if result.as_ref().err().is_none_or(|it| it.invalid().is_some()) {
