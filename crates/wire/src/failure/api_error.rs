@@ -163,8 +163,15 @@ impl ApiError {
         all
     }
 
-    /// The sentence for a cause whose stored wording is for the command line alone.
+    /// The sentence for a refusal whose stored wording does not suit every front end.
     fn own_sentence(&self) -> Option<String> {
+        if let Some(Rejection::Protected { node, reason, verb }) = self.rejection()
+            && reason.is_empty()
+        {
+            return Some(format!(
+                "node {node} is protected, which does not allow `{verb}`; unset `protected` first"
+            ));
+        }
         let node = self.field("node");
         Some(match self.cause()? {
             Cause::RestoreHold => {
@@ -340,6 +347,16 @@ mod tests {
             ["condition", "found", "needed"].map(|it| error.field(it).unwrap()),
             ["traits", "1", "3"]
         );
+    }
+
+    #[test]
+    fn protection_shows_its_reason_only_if_it_has_one() {
+        for (reason, start) in [("", "node n is protected, "), ("db", "node n is protected (db), ")]
+        {
+            let (node, verb) = ("n".into(), "undeploy".into());
+            let error = ApiError::from(Rejection::Protected { node, reason: reason.into(), verb });
+            assert!(error.to_string().starts_with(start), "{error}");
+        }
     }
 
     #[test]

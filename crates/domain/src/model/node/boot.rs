@@ -252,7 +252,7 @@ impl ImageBoot {
     fn unbootable(&self, reason: Reason, problem: &str, remedy: &str) -> Problem {
         let message = format!(
             "the image {problem} (found: {}). {remedy}. To deploy it anyway, set {SKIP_BOOT_CHECK}=true in instance_info or \
-             properties (`bessemer node set NODE --property {SKIP_BOOT_CHECK}=true`)",
+             properties",
             self.summary
         );
         Problem { reason, message }
