@@ -174,7 +174,7 @@ impl Apply {
         let began = Instant::now();
         let mut outcomes = applied.machines(&wanted.machines, &plan).await;
         outcomes.extend(applied.claims(&wanted, &plan).await);
-        report(session, outcomes, began.elapsed())
+        report(session, outcomes, 0, began.elapsed())
     }
 }
 

@@ -177,7 +177,7 @@ impl Change {
     async fn many<T>(
         &self,
         session: &Session,
-        Batch { names: nodes, skipped, .. }: &Batch,
+        Batch { names: nodes, labels, skipped, .. }: &Batch,
         ask: impl AsyncFn(NodeRequest) -> Result<T, Failure>,
         finish: impl AsyncFn(T, Show<'_>) -> Result<Node, Failure>,
     ) -> Result<(), Failure> {
@@ -200,15 +200,13 @@ impl Change {
             };
             finish(answered?, show).await
         };
-        let outcomes = together(nodes, one).await;
-        let failed = outcomes.iter().filter(|it| it.1.is_err()).count();
-        let result = report(session, outcomes, began.elapsed());
-        if *skipped > 0 {
-            let count = nodes.len() + skipped;
-            let done = nodes.len() - failed;
-            eprintln!("{count} nodes: {done} done, {failed} failed, {skipped} skipped (allocated)");
+        let mut outcomes = together(nodes, one).await;
+        for (name, _) in &mut outcomes {
+            if let Some(label) = labels.get(name) {
+                name.clone_from(label);
+            }
         }
-        result
+        report(session, outcomes, *skipped, began.elapsed())
     }
 }
 
@@ -240,8 +238,13 @@ pub(crate) async fn together(
 }
 
 /// Prints the nodes that succeeded, and the error of each one that failed.
-pub(crate) fn report(session: &Session, outcomes: Outcomes, took: Duration) -> Result<(), Failure> {
-    let count = outcomes.len();
+pub(crate) fn report(
+    session: &Session,
+    outcomes: Outcomes,
+    skipped: usize,
+    took: Duration,
+) -> Result<(), Failure> {
+    let count = outcomes.len() + skipped;
     let (mut nodes, mut failures) = (Vec::new(), Vec::new());
     for (name, outcome) in outcomes {
         match outcome {
@@ -254,11 +257,15 @@ pub(crate) fn report(session: &Session, outcomes: Outcomes, took: Duration) -> R
     }
     nodes.iter().for_each(|node| super::wait::warn(node, &[]));
     session.format.list(&nodes, &NODES)?;
+    let (done, failed) = (nodes.len(), failures.len());
+    if skipped > 0 {
+        eprintln!("{count} nodes: {done} done, {failed} failed, {skipped} skipped (allocated)");
+    }
     let worst = [Exit::Unreachable, Exit::Failed, Exit::TimedOut, Exit::Refused];
     let Some(exit) = worst.into_iter().find(|exit| failures.contains(exit)) else {
         return Ok(());
     };
-    let (failed, took) = (failures.len(), quantity::duration(took));
+    let took = quantity::duration(took);
     Err(Failure::new(exit, format!("{failed} of {count} nodes, after {took}: see above")))
 }
 

@@ -22,7 +22,7 @@ impl Verb {
             let node = session.client.manage_node(asked.into()).await?;
             Ok((node, Goal::State("manageable")))
         };
-        self.each_of(session, self.change.meant_for(session, "manage").await?, ask).await
+        Box::pin(self.each_of(session, self.change.meant_for(session, "manage").await?, ask)).await
     }
 
     pub(super) async fn unrescue(self, session: &Session) -> Result<(), Failure> {

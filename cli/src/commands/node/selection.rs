@@ -1,6 +1,6 @@
 //! Selects the nodes of a command by names, ranges of names or a selector.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use bessemer_client::Error;
 use bessemer_domain::model::selector::Selector;
@@ -53,6 +53,8 @@ pub(crate) enum SelectedNodes {
 pub(crate) struct Batch {
     /// The names or ids of those that the action applies to.
     pub(crate) names: Vec<String>,
+    /// The names to show for ids.
+    pub(crate) labels: BTreeMap<String, String>,
     /// The number of matching nodes that it skips.
     pub(crate) skipped: usize,
     /// Whether each order must require a node without an allocation.
@@ -137,6 +139,7 @@ fn without_skipped(found: SelectNodesResponse) -> Result<Batch, Failure> {
     let free = Batch {
         skipped: allocated.len(),
         unallocated: found.unallocated,
+        labels: free.iter().map(|it| (it.id.clone(), it.label.clone())).collect(),
         names: free.into_iter().map(|it| it.id).collect(),
     };
     if allocated.is_empty() {

@@ -212,7 +212,7 @@ pub(crate) async fn finish(
     let names: Vec<_> = machines.iter().map(|machine| machine.name.clone()).collect();
     let mut outcomes = together(&names, one).await;
     outcomes.extend(failures.into_iter().map(|(name, failure)| (name, Err(failure))));
-    report(session, outcomes, began.elapsed())
+    report(session, outcomes, 0, began.elapsed())
 }
 
 /// Shows the certificates that are to be pinned, and asks whether the login may be sent.
