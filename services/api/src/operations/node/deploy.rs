@@ -34,6 +34,16 @@ pub(super) enum Intent {
     Stage,
 }
 
+impl Intent {
+    fn purpose(self, node: &Node) -> Purpose<'_> {
+        match self {
+            Self::Stage => Purpose::Stage(node),
+            Self::Adopt => Purpose::Adopt(node),
+            _ => Purpose::Deploy(node),
+        }
+    }
+}
+
 impl Api {
     pub(crate) async fn adopt_node(
         &self,
@@ -145,13 +155,12 @@ impl Api {
         let mut image = None;
         if let Some(given) = given {
             let seen = &*project::View::new(project, state, node).node_with_settings();
-            let purpose =
-                if intent == Intent::Stage { Purpose::Stage(seen) } else { Purpose::Deploy(seen) };
             let is_named = names_deletion(state, &given, is_rest);
             let has_changed_hands = state.has_changed_hands(node);
             let reads_info = is_rest && has_changed_hands && describes_deployment(seen);
             let has_its_drive = reads_info && has_stored_drive(self.keys.as_ref(), seen, &given);
-            let mut checked = self.check_request(requester, state, purpose, given).await?;
+            let mut checked =
+                self.check_request(requester, state, intent.purpose(seen), given).await?;
             warnings.extend(checked.warning.take());
             from.request(&checked.spec);
             if reads_info {
