@@ -207,11 +207,11 @@ async fn rejects_change_that_would_lose_quorum() {
     let (dead, alive) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     cluster.crash(dead).await;
     let ledger = cluster.ledger(leader);
-    let ChangeError::Quorum { up, down, needed, .. } =
-        ledger.change(&remove(alive)).await.unwrap_err()
-    else {
-        panic!("another refusal")
-    };
+    // A response that was in flight at the crash can count for later requests with the same last
+    // entry. It cannot acknowledge a new one.
+    ledger.propose(vec![register_conductor()]).await.unwrap();
+    let error = ledger.change(&remove(alive)).await.unwrap_err();
+    let ChangeError::Quorum { up, down, needed, .. } = error else { panic!("{error:?}") };
     assert_eq!((up, down, needed), (vec![MemberId(leader)], vec![MemberId(dead)], 2));
     let error = ledger.change(&transfer(dead)).await.unwrap_err();
     assert!(matches!(error, ChangeError::Behind { up: false, .. }), "{error}");
