@@ -345,6 +345,7 @@ mod tests {
         );
         mbr.check_partition_table(&[disk(4096), disk(512)]).unwrap();
         let refused = ImageBoot::default().check_partition_table([]).unwrap_err();
-        assert!(refused.message.contains("--property skip_boot_check=true"), "{refused:?}");
+        let remedy = "set skip_boot_check=true in instance_info or properties";
+        assert!(refused.message.ends_with(remedy), "{refused:?}");
     }
 }
