@@ -83,6 +83,9 @@ api:
 
 conductor:
   ramdiskDir: /usr/share/bessemer/ramdisk
+  # A volume for operation logs, such as {size: 1Gi, className: ""}. Without one, a restart loses
+  # them. To add it to an existing release, follow docs/guides/kubernetes.md.
+  storage: {}
   config:
     fast_track: {enabled: true}
   resources:
@@ -99,8 +102,8 @@ imageCache:
 # A pod with the `bessemer` command and an administrator's certificate. It also makes backups.
 admin:
   enabled: true
-  # An interval of 0 disables backups.
-  backup: {intervalMinutes: 720, keep: 14}
+  # An interval of 0 disables backups. `compress` needs an image of version 0.4.0 or later.
+  backup: {intervalMinutes: 720, keep: 14, compress: false}
   storage: {size: 10Gi, className: ""}
   resources:
     requests: {cpu: 10m, memory: 64Mi}

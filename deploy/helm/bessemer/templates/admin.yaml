@@ -59,6 +59,7 @@ spec:
             - {name: BESSEMER_KEY_FILE, value: /etc/bessemer/secrets/admin-admin-key.pem}
             - {name: INTERVAL_MINUTES, value: {{ quote $backup.intervalMinutes }}}
             - {name: KEEP, value: {{ quote $backup.keep }}}
+            - {name: COMPRESS, value: {{ $backup.compress | default false | quote }}}
           resources: {{ toJson .Values.admin.resources }}
           volumeMounts:
             - {name: scripts, mountPath: /etc/bessemer/scripts, readOnly: true}

@@ -38,9 +38,9 @@ spec:
   ordinals: {start: 1}
   # No member is ready without a quorum, so all must start together. See _rollout.tpl for updates.
   podManagementPolicy: Parallel
+  # Cluster DNS caches a replaced pod's old address for 30 s. The next pod must run until then.
+  minReadySeconds: 35
   {{- if eq $component "api" }}
-  # A member is ready once it knows a leader. This gives it time to catch up before the next stops.
-  minReadySeconds: 15
   # updateStrategy must stay unset: operators patch it to pause a rollout, and Helm would revert that.
   {{- end }}
   selector:
