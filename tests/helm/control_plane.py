@@ -1,4 +1,4 @@
-"""etcd, kube-apiserver with RBAC and Pod Security, the controllers, and the scheduler."""
+"""etcd, kube-apiserver with RBAC and Pod Security, the controllers, the scheduler, and CoreDNS."""
 
 import json
 import os
@@ -6,18 +6,26 @@ import secrets
 import ssl
 from typing import Any
 
-from network import GATEWAY, NODES
+from network import SERVERS, SERVICE_RANGE
 from testbed import web
 from testbed.checks import check
 from testbed.processes import Processes, run
 
 Json = dict[str, Any]
 PORT = 6443
-URL = f"https://{GATEWAY}:{PORT}"
-CONTROLLERS = (
-    "statefulset,deployment,replicaset,job,disruption,garbagecollector,serviceaccount,"
-    "root-ca-cert-publisher,persistentvolume-binder,pvc-protection"
-)
+URL = f"https://{SERVERS}:{PORT}"
+# As in a cluster that kubeadm has set up.
+DNS_CACHE_SECONDS = 30
+COREFILE = f""".:53 {{
+    bind {SERVERS}
+    errors
+    kubernetes cluster.local {{
+        kubeconfig kubeconfig test
+        ttl {DNS_CACHE_SECONDS}
+    }}
+    cache {DNS_CACHE_SECONDS}
+}}
+"""
 
 
 class ControlPlane:
@@ -35,24 +43,25 @@ class ControlPlane:
         os.environ["KUBECONFIG"] = str(processes.dir / processes.write("kubeconfig", json.dumps(config)))
 
         processes.serve("etcd", ["etcd"])
-        server = f"""kube-apiserver --etcd-servers=http://127.0.0.1:2379 --cert-dir=pki --bind-address={GATEWAY}
-            --advertise-address={GATEWAY} --secure-port={PORT} --token-auth-file=tokens --authorization-mode=RBAC
+        # The request timeout lets one watch last for a whole scenario.
+        server = f"""kube-apiserver --etcd-servers=http://127.0.0.1:2379 --cert-dir=pki --bind-address={SERVERS}
+            --advertise-address={SERVERS} --secure-port={PORT} --token-auth-file=tokens --authorization-mode=RBAC
             --service-account-key-file=account.key --service-account-signing-key-file=account.key
-            --service-account-issuer={URL} --service-cluster-ip-range=10.81.0.0/24
-            --disable-admission-plugins=TaintNodesByCondition"""
+            --service-account-issuer={URL} --service-cluster-ip-range={SERVICE_RANGE}
+            --kubelet-preferred-address-types=InternalIP --min-request-timeout=10800"""
         processes.serve("kube-apiserver", server.split())
-        processes.wait_until(lambda: web.is_listening(PORT, GATEWAY), "kube-apiserver's port")
+        processes.wait_until(lambda: web.is_listening(PORT, SERVERS), "kube-apiserver's port")
         self._tls = ssl.create_default_context(cafile=ca_file)
         processes.wait_until(lambda: self.request("GET", "/readyz").status == 200, "kube-apiserver")
 
-        common = ["--kubeconfig=kubeconfig", "--leader-elect=false", "--secure-port=0"]
-        controllers = [f"--controllers={CONTROLLERS}", f"--root-ca-file={ca_file}", "--pvclaimbinder-sync-period=2s"]
-        processes.serve("kube-controller-manager", ["kube-controller-manager", *common, *controllers])
-        processes.serve("kube-scheduler", ["kube-scheduler", *common])
-        for name in NODES:
-            metadata = {"name": name, "labels": {"kubernetes.io/hostname": name}}
-            capacity = {"cpu": "4", "memory": "8Gi", "pods": "100"}
-            self.call("POST", "nodes", {"metadata": metadata, "status": {"capacity": capacity}})
+        common = "--kubeconfig=kubeconfig --leader-elect=false --secure-port=0"
+        # On a busy host, a slow kubelet must not count as a failed node.
+        controllers = f"""kube-controller-manager {common} --root-ca-file={ca_file} --node-monitor-grace-period=5m
+            --service-account-private-key-file=account.key --flex-volume-plugin-dir=volume-plugins
+            --pvclaimbinder-sync-period=2s"""
+        processes.serve("kube-controller-manager", controllers.split())
+        processes.serve("kube-scheduler", ["kube-scheduler", *common.split()])
+        processes.serve("coredns", ["coredns", "-conf", processes.write("Corefile", COREFILE)])
 
     def request(self, method: str, path: str, body: object = None) -> web.Response:
         headers = {"Authorization": f"Bearer {self._token}"}
@@ -61,9 +70,18 @@ class ControlPlane:
         return web.request(method, URL + path, body, headers, self._tls)
 
     def call(self, method: str, path: str, body: object = None) -> Any:
-        """Calls the core API. Raises FileNotFoundError if the object is missing or was replaced."""
-        response = self.request(method, f"/api/v1/{path}", body)
+        """Calls the core API, unless the path is absolute.
+
+        Raises FileNotFoundError if the object is missing or was replaced.
+        """
+        response = self.request(method, path if path.startswith("/") else f"/api/v1/{path}", body)
         if response.status in (404, 409):
             raise FileNotFoundError(path)
         check(response.status < 300, f"{method} {path}: {response.body!r}")
         return response.json()
+
+
+def ready_since(item: Json) -> str | None:
+    """Returns the time at which a pod or a node became ready, or None if it is not ready."""
+    conditions = item["status"].get("conditions", [])
+    return next((it["lastTransitionTime"] for it in conditions if (it["type"], it["status"]) == ("Ready", "True")), None)

@@ -9,20 +9,22 @@ from collections.abc import Iterator
 from typing import Any
 
 from control_plane import Json
+from images import REPOSITORY, has_ramdisk
 from machine import NODE, Machine, download
-from network import GATEWAY, NODES, ON_MACHINE
-from release import MINIMAL, ROOT, Release, helm
+from network import NODES, ON_MACHINE, SERVERS
+from release import MINIMAL, WAIT_SECONDS, Release, helm
+from released import ROOT
 from testbed.checks import check
 from testbed.processes import output, run
 
 SERVER = {"node": "node-1", "address": NODES["node-1"], "range": "10.0.7.100,10.0.7.150"}
 VALUES: Json = {
-    "image.repository": "bessemer",
+    "image.repository": REPOSITORY,
     "network.nodes": [{"name": name, "address": NODES[name]} for name in ("node-3", "node-1")],
     "api.replicas": 1,
     "rest.external": True,
     "dnsmasq.servers": [SERVER],
-    "telemetry.otlpEndpoint": f"http://{GATEWAY}:4317",
+    "telemetry.otlpEndpoint": f"http://{SERVERS}:4317",
 }
 # The API server validates these; no pod runs with them.
 OPTIONS: Json = {
@@ -34,6 +36,7 @@ OPTIONS: Json = {
     "api": {"replicas": 5, "storage": {"className": "ssd"}, "nodeSelector": {"a": "b"}, "podAnnotations": {"c": "d"}},
     "imageCache.extraVolumes": [{"name": "images", "emptyDir": {}}],
     "imageCache.extraVolumeMounts": [{"name": "images", "mountPath": "/srv/images"}],
+    "conductor.storage": {"size": "1Gi", "className": "ssd"},
     "admin.backup.intervalMinutes": 0,
     "telemetry": {"otlpEndpoint": "https://collector:4317", "otlpCaSecretName": "collector"},
     "tolerations": [{"operator": "Exists"}],
@@ -57,7 +60,7 @@ def gitops(site: Release) -> Iterator[str]:
     apply(MINIMAL | OPTIONS, "--dry-run=server")
     login = ["--from-literal=username=metal3", "--from-literal=password=chosen"]
     site.kubectl("create", "secret", "generic", "bessemer-rest", *login)
-    with socket.create_server((GATEWAY, 4317)) as collector:
+    with socket.create_server((SERVERS, 4317)) as collector:
         apply(VALUES)
         site.settle()
         yield "apply"
@@ -67,14 +70,13 @@ def gitops(site: Release) -> Iterator[str]:
         check(select.select([collector], [], [], 60)[0], "no service connected to the OTLP endpoint")
     check(site.secret("rest")["password"] == b"chosen", "the user's password was replaced")
     ca = site.processes.dir / site.processes.write("ca.pem", site.secret("ca")["tls.crt"].decode())
-    member = NODES[site.pod("api-1").pod["spec"]["nodeName"]]
+    member = NODES[site.pod("api-1")["spec"]["nodeName"]]
     download(f"https://{member}:6380/v1/nodes", "--user", "metal3:chosen", "--cacert", str(ca))
     link = site.rest("GET", NODE)["links"][0]["href"]
     check(link.startswith(f"https://{member}:6380/"), f"machines cannot reach the public endpoint: {link}")
     yield "deploy by DHCP and host ports"
 
-    # Only an image has a real ramdisk.
-    if "IMAGE_ARCHIVE" in os.environ:
+    if has_ramdisk():
         iso = site.processes.dir / "site.iso"
         for base in (f"http://{SERVER['address']}:6387", f"https://{SERVER['address']}:6388"):
             download(f"{base}/v1/deploy-isos/site.iso", "--insecure", "--output", str(iso))
@@ -110,7 +112,7 @@ def boot_url(site: Release) -> str:
         path = f"PYTHONPATH={ROOT}/tests:{ROOT}/tests/site"
         return json.loads(run(*ON_MACHINE, "env", path, sys.executable, "-Bc", PXE_CLIENT, client))
 
-    site.kubectl("rollout", "status", "deployment/bessemer-dnsmasq-1", "--timeout=120s")
+    site.kubectl("rollout", "status", "deployment/bessemer-dnsmasq-1", f"--timeout={WAIT_SECONDS}s")
     reply = ask("firmware")
     download(f"tftp://{reply['server']}/{reply['file']}", "--output", os.devnull)
     return str(ask("ipxe")["file"])

@@ -1,36 +1,50 @@
 """The procedures of docs/guides/kubernetes.md: Helm, load balancers, and restricted Pod Security."""
 
-import shutil
 import ssl
 from collections.abc import Iterator
+from functools import partial
 
-from container import IMAGE
-from machine import BMC_PASSWORD, NODE, Machine
-from network import GATEWAY, ON_MACHINE
+from backups import await_backup, format_version
+from control_plane import Json
+from images import OTHER_TAG, program
+from machine import BMC_PASSWORD, NAME, NODE, SAMPLE_URL, Machine, sample_digest
+from network import SERVERS
 from release import BALANCER, MINIMAL, Release, helm
+from rollouts import check_rollout_waited, repeating
 from testbed import web
 from testbed.checks import check
-from testbed.processes import output, run
+from testbed.processes import run
+from workstation import Workstation
 
 DATA = "/var/lib/bessemer"
+BOOT_URL = f"http://{BALANCER['conductors'][0]}:6387/v1/boot.ipxe"
+# The guide's site.yaml.
+EXAMPLE: Json = MINIMAL | {"conductor.storage.size": "1Gi", "admin.backup.compress": True}
+MEMBERS = "--selector=app.kubernetes.io/name=bessemer,app.kubernetes.io/component=api"
 
 
 def lifecycle(site: Release) -> Iterator[str]:
     site.kubectl("label", "namespace", site.namespace, "pod-security.kubernetes.io/enforce=restricted")
-    site.upgrade(MINIMAL)
+    site.upgrade(EXAMPLE)
     site.cli("doctor")
     yield "install"
-    machine = Machine(site, f"http://{BALANCER['conductors'][0]}:6387/v1/boot.ipxe")
+    machine = Machine(site, BOOT_URL)
     machine.enroll()
     machine.deploy()
+    log = machine.operation_log()
     yield "deploy through REST"
-    for step in (access, upgrade, renew, lose_volume, resize, restore, reinstall):
+    for step in (access, upgrade):
+        step(site)
+        yield step.__name__
+    machine.check_operation_log(log)
+    yield "keep operation logs"
+    for step in (renew, lose_volume, resize, restore, reinstall):
         step(site)
         yield step.__name__
     machine.deploy("rebuild")
     site.cli("event", "verify")
     yield "deploy again"
-    uninstall(site)
+    site.uninstall()
 
 
 def access(site: Release) -> None:
@@ -40,56 +54,62 @@ def access(site: Release) -> None:
     ports = site.get("services/bessemer-api-external")["spec"]["ports"]
     check([port["name"] for port in ports] == ["grpc"], "more than gRPC is exposed by default")
     for pod in ("api-1", "conductor-1", "image-cache-1", "admin-1"):
-        check(not list(site.pod(pod).root.glob("etc/bessemer/*/ca-key.pem")), f"{pod} has the authority's key")
+        files = site.exec(pod, "find", "/etc/bessemer", "-name", "ca*.pem", "-printf", "%f\\n").split()
+        check(set(files) == {"ca.pem"}, f"{pod} must have the authority's certificate, and not its key: {files}")
 
-    ca, token = site.processes.dir / "ca.pem", site.processes.dir / "token"
-    ca.write_bytes(site.secret("ca")["tls.crt"])
-    token.write_text(site.cli("token", "issue", "anna", "--role", "operator"))
-    options = [f"--api=https://{BALANCER['api']}:6385", f"--ca-file={ca}", f"--token-file={token}"]
-    run(*ON_MACHINE, IMAGE / "usr/bin/bessemer", *options, "node", "set", "metal3~host", "--property", "rack=1")
+    Workstation(site, "anna").cli("node", "set", NAME, "--property", "rack=1")
 
 
 def upgrade(site: Release) -> None:
-    nats = f"nats-server --jetstream --store_dir nats --addr {GATEWAY} --http_port 8222 --user site --pass word"
+    nats = f"nats-server --jetstream --store_dir nats --addr {SERVERS} --http_port 8222 --user site --pass word"
     site.processes.serve("nats", nats.split())
     site.kubectl("create", "secret", "generic", "nats", "--from-literal=password=word")
     login = {"secretName": "nats", "username": "site", "files": {"password_file": "password"}}
-    secrets, member = site.secrets(), site.pod("api-1")
+    secrets, member = site.secrets(), site.container_id("api-1")
     changes = {
-        "image.tag": "next",
+        "image.tag": OTHER_TAG,
         "clusterId": site.status()["cluster_id"],
-        "nats": {"url": f"nats://{GATEWAY}:4222", **login},
+        "nats": {"url": f"nats://{SERVERS}:4222", **login},
         "timing.electionTimeoutMilliseconds": 2500,
         "imageCache.config.cache_limit_bytes": 50 << 30,
     }
-    site.upgrade(changes)
-    check(site.pod("api-1") is not member, "the members were not restarted")
+    workstation = Workstation(site, "bert")
+    workstation.cli("image", "prefetch", SAMPLE_URL, "--name=sample", f"--checksum={sample_digest()}")
+    # To resolve the image's name, a member must reach a cache.
+    with repeating(lambda: workstation.cli("node", "rebuild", NAME, "--image", "sample", "--dry-run")):
+        site.upgrade(changes)
+    check(site.container_id("api-1") != member, "the members were not restarted")
+    for component in ("api", "conductor", "image-cache"):
+        check_rollout_waited(site, f"{component}-2", f"{component}-1")
     check(site.secrets() == secrets, "the upgrade changed a Secret")
-    site.wait(lambda: web.request("GET", f"http://{GATEWAY}:8222/jsz").json()["messages"], "events in NATS")
+    site.wait(lambda: web.request("GET", f"http://{SERVERS}:8222/jsz").json()["messages"], "events in NATS")
     site.cli("doctor")
 
 
 def renew(site: Release) -> None:
     def served() -> str:
-        return ssl.get_server_certificate((member.address, 6380), timeout=10)
+        return ssl.get_server_certificate((site.pod("api-1")["status"]["podIP"], 6380), timeout=10)
 
-    member, pki = site.pod("api-1"), site.processes.dir / "authority"
+    pki = site.processes.dir / "authority"
     pki.mkdir()
     for name, content in site.secret("authority").items():
         (pki / name).write_bytes(content)
     host = site.member_address(2).partition(":")[0]
-    run(IMAGE / "usr/bin/bessemer", "pki", "issue", "member", "2", f"--dir={pki}", f"--host={host}", "--valid-for=29d")
+    run(program("bessemer"), "pki", "issue", "member", "2", f"--dir={pki}", f"--host={host}", "--valid-for=29d")
     site.patch_secret("api-tls", {file.name: file.read_text() for file in pki.glob("member-2*")})
     old_password = site.secret("rest")["password"]
     site.patch_secret("rest", {"password": "a new password"})
 
-    certificate, process, others = served(), member.process, site.secret("conductor-tls")
+    certificate, container, others = served(), site.container_id("api-1"), site.secret("conductor-tls")
     site.run_credentials_job()
     site.wait(lambda: served() != certificate, "the new certificate")
-    check(process.poll() is None, "the renewal restarted a member")
+    check(container and site.container_id("api-1") == container, "the renewal restarted a member")
     check(site.secret("conductor-tls") == others, "certificates were renewed early")
-    site.wait(lambda: site.rest("GET", NODE), "the new password")
-    check(site.request("GET", NODE, password=old_password).status == 401, "the old password still works")
+    # Each kubelet updates its member's files at another time.
+    for number in (1, 2, 3):
+        site.wait(partial(site.rest, "GET", NODE, member=number), f"member {number} to accept the new password")
+        response = site.request("GET", NODE, password=old_password, member=number)
+        check(response.status == 401, f"member {number} still accepts the old password")
 
 
 def lose_volume(site: Release) -> None:
@@ -120,18 +140,24 @@ def resize(site: Release) -> None:
 
 
 def restore(site: Release) -> None:
-    check(list(site.pod("admin-1").root.glob(f".{DATA}/scheduled-*.backup")), "there is no scheduled backup")
-    site.cli("cluster", "backup", "site.backup")
-    site.upgrade({"maintenance": True})
-    backup = site.pod("admin-1").root / f".{DATA}/site.backup"
-    check(BMC_PASSWORD not in backup.read_text(), "the BMC's password is not sealed")
+    """Restores a compressed backup that the chart's schedule has made."""
+    site.cli("cluster", "backup", "plain.backup")
+    plain = site.exec("admin-1", "cat", "plain.backup")
+    check(NAME in plain and BMC_PASSWORD not in plain, "the BMC's password is not sealed")
+    name, backup = await_backup(site), site.processes.dir / "backups"
+    site.kubectl("cp", f"bessemer-admin-1:{DATA}", str(backup))
+    check(format_version(site, name) == 2, "the scheduled backup is not compressed")
+
+    site.upgrade({"maintenance": True}, wait=False)
+    site.kubectl("delete", "pod", MEMBERS)
+    site.settle()
     for number in (1, 2, 3):
-        output(site.pod(f"api-{number}").exec("mv", f"{DATA}/api", f"{DATA}/api.old"))
-    shutil.copyfile(backup, site.pod("api-1").root / "tmp/site.backup")
+        site.exec(f"api-{number}", "mv", f"{DATA}/api", f"{DATA}/api.old")
+    site.kubectl("cp", str(backup / name), "bessemer-api-1:/tmp/site.backup")
     options = [f"--data-dir={DATA}/api", "--member-id=1", f"--address={site.member_address(1)}"]
-    output(site.pod("api-1").exec("bessemer", "cluster", "restore", "/tmp/site.backup", *options))
+    site.exec("api-1", "bessemer", "cluster", "restore", "/tmp/site.backup", *options)
     site.upgrade({"maintenance": False, "nats": {}}, wait=False)
-    site.kubectl("delete", "pod", "--selector=app.kubernetes.io/name=bessemer,app.kubernetes.io/component=api")
+    site.kubectl("delete", "pod", MEMBERS)
     site.add_member(2)
     site.add_member(3)
     site.settle()
@@ -140,7 +166,7 @@ def restore(site: Release) -> None:
 
 def reinstall(site: Release) -> None:
     secrets = site.secrets()
-    uninstall(site)
+    site.uninstall()
     keys = ["secret", "bessemer-keys", "bessemer-authority", "bessemer-rest"]
     saved = site.kubectl("get", *keys, "--output=yaml")
     site.kubectl("delete", *keys)
@@ -148,8 +174,3 @@ def reinstall(site: Release) -> None:
     site.upgrade({})
     check(site.secrets() == secrets, "the reinstallation changed a Secret")
     check(site.rest("GET", NODE)["provision_state"] == "active", "the node was lost")
-
-
-def uninstall(site: Release) -> None:
-    run("helm", "uninstall", "bessemer", f"--namespace={site.namespace}")
-    site.wait(lambda: not site.get("pods")["items"], "the pods to end")

@@ -1,62 +1,64 @@
-"""Runs the scenarios inside the namespaces that ./run creates."""
+"""Starts Kubernetes inside the namespaces that ./run creates, and runs the scenarios."""
 
-import os
 import sys
 import time
 from contextlib import closing
-from pathlib import Path
 
+import images
 import network
-from container import HOSTS
-from control_plane import ControlPlane
+from control_plane import ControlPlane, ready_since
 from gitops import gitops
-from kubelet import Kubelet
+from infrastructure import Infrastructure
+from isolation import WORK, isolate
 from lifecycle import lifecycle
 from machine import serve_sample
+from node import Node
 from quorum import quorum
 from release import Release
-from testbed.processes import Processes, run
-from values import check_values
+from shutdowns import clean_shutdowns
+from testbed.processes import Processes
+from version_upgrade import version_upgrade
 
-SCENARIOS = {"quorum": quorum, "lifecycle": lifecycle, "gitops": gitops}
+SCENARIOS = {"quorum": quorum, "lifecycle": lifecycle, "gitops": gitops, "upgrade": version_upgrade}
 
 
 def main() -> None:
-    known = ["values", *SCENARIOS]
-    chosen = sys.argv[1:] or known
-    if not set(chosen) <= set(known) or (os.getppid(), os.getpid()) != (1, 2):
-        sys.exit(f"usage: tests/helm/run [--image NAME] [{'|'.join(known)}...]")
     began = time.monotonic()
 
     def passed(what: str) -> None:
         print(f"{time.monotonic() - began:4.0f} s  {what}: ok")
 
-    # The caller's proxies, contexts and credentials must not apply.
-    for name in os.environ.keys() - {"PATH", "BESSEMER_BIN", "IMAGE_ARCHIVE"}:
-        del os.environ[name]
-    os.environ["HOME"] = "/run"
-    os.umask(0o022)
-    run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", "/run")
-    if "values" in chosen:
-        check_values()
-        passed("values")
-    if not (names := [name for name in SCENARIOS if name in chosen]):
-        return
-
+    isolate()
     network.create()
-    with Processes(Path("/run/test")) as processes:
-        api = ControlPlane(processes)
-        kubelet = processes.enter_context(closing(Kubelet(api, processes.dir)))
-        run("mount", "--bind", HOSTS, "/etc/hosts")
+    with Processes(WORK) as processes:
+        api = start_kubernetes(processes)
         serve_sample(processes)
-        try:
-            for name in names:
-                for step in SCENARIOS[name](Release(processes, api, kubelet, name)):
-                    passed(f"{name}: {step}")
-        except Exception:
-            print(run("kubectl", "get", "--all-namespaces", "pods,statefulsets,jobs"))
-            print(run("kubectl", "events", "--all-namespaces", "--types=Warning"))
-            raise
+        passed(f"Kubernetes with {len(network.NODES)} nodes")
+        for name in (it for it in SCENARIOS if it in sys.argv[1:]):
+            site = Release(processes, api, name)
+            with clean_shutdowns(site):
+                try:
+                    for step in SCENARIOS[name](site):
+                        passed(f"{name}: {step}")
+                except Exception:
+                    site.print_state()
+                    raise
+                site.delete_namespace()
+            passed(f"{name}: every container stopped by itself")
+
+
+def start_kubernetes(processes: Processes) -> ControlPlane:
+    def count_ready_nodes() -> int:
+        return sum(bool(ready_since(it)) for it in api.call("GET", "nodes")["items"])
+
+    archive = images.assemble()
+    api = ControlPlane(processes)
+    for name in network.NODES:
+        Node(processes, name, archive)
+    archive.unlink()
+    processes.enter_context(closing(Infrastructure(api)))
+    processes.wait_until(lambda: count_ready_nodes() == len(network.NODES), "ready nodes")
+    return api
 
 
 if __name__ == "__main__":

@@ -1,60 +1,56 @@
-"""The test's networks. Machines reach pods only by forwarded addresses, and have no DNS."""
+"""The test's networks. The test's own namespace is the router.
 
-from collections.abc import Mapping
+The Kubernetes nodes and the machine share one segment. Beyond it, the machine has a route only to
+the load balancer's addresses, so it reaches no pod, no cluster address and no DNS server.
+"""
+
 from pathlib import Path
 
+from isolation import cover
 from testbed.processes import run
 
-# The test's own address in the pod network, where it runs the control plane and other servers.
-GATEWAY = "10.80.0.1"
-# The Kubernetes nodes' addresses in the machines' network.
-NODES = {f"node-{number}": f"10.0.7.{number}" for number in range(1, 6)}
+# Where the test runs the control plane, DNS, the BMC and its other servers.
+SERVERS = "10.0.9.1"
+ROUTER = "10.0.7.200"
+NODES = {f"node-{number}": f"10.0.7.{number}" for number in (1, 2, 3)}
+POD_RANGE = "10.80.0.0/16"
+POD_SUBNETS = {name: f"10.80.{number}.0/24" for number, name in enumerate(NODES, 1)}
+SERVICE_RANGE = "10.81.0.0/24"
+BALANCER_RANGE = "10.0.8.0/24"
 ON_MACHINE = ["nsenter", "--net=/run/netns/machine"]
-
-Endpoint = tuple[str, int]
 
 
 def create() -> None:
-    _ip(["link set lo up", f"address add {GATEWAY}/32 dev lo", "netns add machine"])
-    for setting in ("ip_forward", "conf/all/route_localnet"):
-        Path("/proc/sys/net/ipv4", setting).write_text("1")
+    _ip("link set lo up", f"address add {SERVERS}/32 dev lo")
+    _ip("link add rack up type bridge", f"address add {ROUTER}/24 dev rack")
+    # A redirect would outlast the move of a load balancer's address to another node.
+    for name in ("all", "rack"):
+        Path(f"/proc/sys/net/ipv4/conf/{name}/send_redirects").write_text("0")
+    Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+
+    pod_routes = {name: f"route add {POD_SUBNETS[name]} via {address}" for name, address in NODES.items()}
+    for name, address in NODES.items():
+        others = [route for other, route in pod_routes.items() if other != name]
+        _add_host(name, "eth0", address, f"route add default via {ROUTER}", *others)
+        settings = ("ipv4/ip_forward", "bridge/bridge-nf-call-iptables")
+        run("nsenter", f"--net=/run/netns/{name}", "tee", *(f"/proc/sys/net/{it}" for it in settings), stdin="1")
+    _ip(*pod_routes.values(), f"route add {SERVICE_RANGE} via {NODES['node-1']}")
     # The DHCP client of tests/site expects this interface name and address.
-    _ip(["link add machines up type veth peer name site netns machine"])
-    _ip([f"address add {address}/24 dev machines" for address in NODES.values()])
-    _ip(["route add default dev machines"])
-    inside = ["link set site up", "address add 10.0.7.254/24 dev site", f"route add default via {NODES['node-1']}"]
-    _ip(["link set lo up", *inside], "-netns", "machine")
+    _add_host("machine", "site", "10.0.7.254", f"route add {BALANCER_RANGE} via {ROUTER}")
+
+    cover("/etc/hosts", "127.0.0.1 localhost\n")
+    cover("/etc/resolv.conf", f"nameserver {SERVERS}\nsearch cluster.local\noptions ndots:3\n")
 
 
-def add_pod(number: int) -> str:
-    """Creates a network namespace, which is named by the returned address."""
-    address, link = f"10.80.{1 + number // 250}.{1 + number % 250}", f"pod{number}"
-    _ip([f"netns add {address}", f"link add {link} up type veth peer name eth0 netns {address}"])
-    inside = ["link set eth0 up", f"address add {address}/32 dev eth0"]
-    _ip(["link set lo up", *inside, f"route add default via {GATEWAY} dev eth0 onlink"], "-netns", address)
-    _ip([f"route add {address} dev {link} src {GATEWAY}"])
-    return address
+def route(address: str, node: str) -> None:
+    _ip(f"route replace {address} via {NODES[node]}")
 
 
-def remove_pod(address: str) -> None:
-    _ip([f"netns delete {address}"])
+def _add_host(name: str, interface: str, address: str, *routes: str) -> None:
+    _ip(f"netns add {name}", f"link add {name} up master rack type veth peer name {interface} netns {name}")
+    commands = ["link set lo up", f"link set {interface} up", f"address add {address}/24 dev {interface}", *routes]
+    run("ip", "-netns", name, "-batch", "-", stdin="\n".join(commands) + "\n")
 
 
-def forward(targets: Mapping[Endpoint, Endpoint]) -> None:
-    """Replaces all forwarding rules."""
-    rules = "".join(f"ip daddr {a} tcp dport {p} dnat to {b}:{q};" for (a, p), (b, q) in targets.items())
-    table = f"""
-        add table ip services
-        flush table ip services
-        table ip services {{
-            chain remote {{ type nat hook prerouting priority -100; {rules} }}
-            chain local {{ type nat hook output priority -100; {rules} }}
-            chain hairpin {{ type nat hook postrouting priority 100; iifname "pod*" ct status dnat masquerade; }}
-            chain isolate {{ type filter hook forward priority 0; ct status dnat accept; iifname machines drop; }}
-        }}
-    """
-    run("nft", "-f", "-", stdin=table)
-
-
-def _ip(commands: list[str], *options: str) -> None:
-    run("ip", *options, "-batch", "-", stdin="\n".join(commands) + "\n")
+def _ip(*commands: str) -> None:
+    run("ip", "-batch", "-", stdin="\n".join(commands) + "\n")

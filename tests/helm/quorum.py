@@ -1,18 +1,17 @@
-"""Upgrades and rollbacks while a member is down, starting from the released chart."""
+"""Upgrades and rollbacks while a member is down, starting from the chart of 0.2.0."""
 
 import shlex
 import time
 from collections.abc import Iterator
-from datetime import datetime
 
 from control_plane import Json
-from lifecycle import uninstall
-from release import CHART, MINIMAL, ROOT, Release, helm
+from images import OTHER_TAG
+from release import MINIMAL, Release, helm
+from released import released_chart
+from rollouts import check_rollout_waited
 from testbed.checks import check
 from testbed.processes import output, run
 
-RELEASE = "93a28b3b"
-MIN_READY_SECONDS = 15
 CHANGE: Json = {"timing.electionTimeoutMilliseconds": 2500}
 
 
@@ -20,17 +19,16 @@ def quorum(site: Release) -> Iterator[str]:
     for step in (install_released_chart, repair_first_member, roll_back_wrong_key):
         step(site)
         yield step.__name__
-    uninstall(site)
+    site.uninstall()
     refuse_only_unsafe_rollouts(site)
     yield refuse_only_unsafe_rollouts.__name__
 
 
 def install_released_chart(site: Release) -> None:
-    archive, chart = site.processes.dir / "released.tar", CHART.relative_to(ROOT)
-    run("git", "-c", f"safe.directory={ROOT}", "-C", ROOT, "archive", "--output", archive, RELEASE, chart)
-    run("tar", "-xf", archive, "-C", archive.parent)
+    """Only the chart is old. Its pods run the working tree's programs."""
     site.values |= MINIMAL
-    output(helm("install", site.values, f"--namespace={site.namespace}", chart=archive.parent / chart))
+    chart = released_chart("0.2.0", site.processes.dir)
+    output(helm("install", site.values | {"image.tag": OTHER_TAG}, f"--namespace={site.namespace}", chart=chart))
     site.settle()
 
 
@@ -58,10 +56,7 @@ def repair_first_member(site: Release) -> None:
     run(*shlex.split(resume))
     site.settle()
     site.wait(lambda: write(site), "a write after the rollout")
-    second, third = (
-        datetime.fromisoformat(site.get(f"pods/bessemer-api-{n}")["metadata"]["creationTimestamp"]) for n in (2, 3)
-    )
-    check((second - third).total_seconds() >= MIN_READY_SECONDS, "member 3 had no time to catch up")
+    check_rollout_waited(site, "api-3", "api-2")
     site.kubectl("taint", "nodes", "--all", "reserved-")
 
 
@@ -95,14 +90,14 @@ def refuse_only_unsafe_rollouts(site: Release) -> None:
     for states, changes, is_allowed in cases:
         if site.values.get("api.replicas") != len(states):
             if "api.replicas" in site.values:
-                uninstall(site)
+                site.uninstall()
             site.upgrade({"api.replicas": len(states)}, wait=False)
         for number, state in enumerate(states, 1):
             set_ready(site, number, state == "+")
         result = helm("upgrade", site.values | changes, f"--namespace={site.namespace}", "--dry-run=server")
         is_expected = result.returncode == 0 if is_allowed else "could lose the quorum" in result.stderr
         check(is_expected, f"{states} {changes}: {result.stderr or 'not refused'}")
-    uninstall(site)
+    site.uninstall()
 
 
 def set_ready(site: Release, number: int, is_ready: bool) -> None:
@@ -117,10 +112,11 @@ def write(site: Release) -> object:
 
 def check_writes_continue(site: Release, *members: int) -> None:
     """For ten seconds, every write must succeed without a retry, and `members` must keep running."""
-    processes = {number: site.pod(f"api-{number}").process for number in members}
+    containers = {number: site.container_id(f"api-{number}") for number in members}
     deadline = time.monotonic() + 10
     while time.monotonic() < deadline:
         write(site)
-        for number, process in processes.items():
-            check(process.poll() is None, f"member {number} was stopped, although the quorum needs it")
+        for number, container in containers.items():
+            is_running = container and site.container_id(f"api-{number}") == container
+            check(is_running, f"member {number} was stopped, although the quorum needs it")
         time.sleep(0.2)

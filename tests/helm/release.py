@@ -7,48 +7,48 @@ import ssl
 import subprocess
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from container import Container
-from control_plane import ControlPlane, Json
-from kubelet import Kubelet, is_ready, secret_files
+from control_plane import ControlPlane, Json, ready_since
+from images import REPOSITORY
+from released import CHART
 from testbed import web
-from testbed.checks import Failure, check
+from testbed.checks import Failure, check, wait_until
 from testbed.processes import Processes, output, run
 
-ROOT = Path(__file__).resolve().parents[2]
-CHART = ROOT / "deploy/helm/bessemer"
+# A rollout of three members takes minutes, and so can the backoff of a container that has crashed.
+WAIT_SECONDS = 900
 BALANCER: Json = {
     "api": "10.0.8.10",
     "conductors": ["10.0.8.11", "10.0.8.12"],
     "imageCaches": ["10.0.8.13", "10.0.8.14"],
 }
-MINIMAL: Json = {"image.repository": "bessemer", "network.loadBalancer": BALANCER}
+MINIMAL: Json = {"image.repository": REPOSITORY, "network.loadBalancer": BALANCER}
 
 
 def helm(verb: str, values: Json, *options: str, chart: Path = CHART) -> subprocess.CompletedProcess[str]:
     """`values` has dotted paths as keys."""
     settings = [f"--set-json={key}={json.dumps(value)}" for key, value in values.items()]
     command = ["helm", verb, "bessemer", str(chart), *settings, *options]
-    return subprocess.run(command, capture_output=True, text=True, timeout=360)
+    return subprocess.run(command, capture_output=True, text=True, timeout=WAIT_SECONDS + 120)
 
 
 class Release:
-    def __init__(self, processes: Processes, api: ControlPlane, kubelet: Kubelet, namespace: str) -> None:
-        self.processes, self.api, self.kubelet, self.namespace = processes, api, kubelet, namespace
+    def __init__(self, processes: Processes, api: ControlPlane, namespace: str) -> None:
+        self.processes, self.api, self.namespace = processes, api, namespace
         self.values: Json = {}
         self.kubectl("create", "namespace", namespace)
 
     def kubectl(self, *words: str, stdin: str = "") -> str:
-        return run("kubectl", "--namespace", self.namespace, *words, stdin=stdin)
+        return run("kubectl", "--namespace", self.namespace, *words, stdin=stdin, seconds=WAIT_SECONDS)
 
     def get(self, path: str) -> Any:
         return self.api.call("GET", f"namespaces/{self.namespace}/{path}")
 
     def secret(self, suffix: str) -> dict[str, bytes]:
-        return secret_files(self.get(f"secrets/bessemer-{suffix}"))
+        data = self.get(f"secrets/bessemer-{suffix}")["data"]
+        return {key: base64.b64decode(value) for key, value in data.items()}
 
     def secrets(self) -> Json:
         return {it["metadata"]["name"]: it["data"] for it in self.get("secrets?labelSelector=bessemer-site")["items"]}
@@ -57,19 +57,27 @@ class Release:
         self.api.call("PATCH", f"namespaces/{self.namespace}/secrets/bessemer-{suffix}", {"stringData": files})
 
     def wait(self, condition: Callable[[], object], what: str) -> None:
+        """Polls `condition`, also while it fails. Fails at once if a server of the test exits."""
+        errors: list[Exception] = []
+
         def poll() -> object:
-            time.sleep(0.5)
+            time.sleep(1)
+            self.processes.check_servers()
             try:
                 return condition()
-            except OSError as error:
-                raise Failure(repr(error)) from error
+            except (Failure, OSError) as error:
+                errors.append(error)
+                return False
 
-        self.processes.wait_until(poll, what)
+        try:
+            wait_until(poll, what, WAIT_SECONDS)
+        except Failure as failure:
+            raise failure from errors[-1] if errors else None
 
-    def upgrade(self, changes: Json, wait: bool = True) -> None:
+    def upgrade(self, changes: Json, wait: bool = True, chart: Path = CHART) -> None:
         self.values |= changes
-        options = ["--wait", "--wait-for-jobs"] if wait else []
-        output(helm("upgrade", self.values, "--install", f"--namespace={self.namespace}", *options))
+        options = ["--wait", "--wait-for-jobs", f"--timeout={WAIT_SECONDS}s"] if wait else []
+        output(helm("upgrade", self.values, "--install", f"--namespace={self.namespace}", *options, chart=chart))
         if wait:
             self.settle()
 
@@ -82,21 +90,42 @@ class Release:
             return bool(is_observed and counts == {it["spec"]["replicas"]})
 
         path = f"/apis/apps/v1/namespaces/{self.namespace}/statefulsets"
-        self.wait(lambda: all(map(is_settled, self.api.request("GET", path).json()["items"])), "ready pods")
+        self.wait(lambda: all(map(is_settled, self.api.call("GET", path)["items"])), "ready pods")
 
-    def pod(self, suffix: str) -> Container:
-        with suppress(KeyError):
-            return self.kubelet.containers[self.get(f"pods/bessemer-{suffix}")["metadata"]["uid"]]
-        raise Failure(f"pod {suffix} is not running")
+    def uninstall(self) -> None:
+        run("helm", "uninstall", "bessemer", f"--namespace={self.namespace}")
+        self.wait(lambda: not self.get("pods")["items"], "the pods to end")
+
+    def delete_namespace(self) -> None:
+        self.kubectl("delete", "namespace", self.namespace)
+
+    def print_state(self) -> None:
+        print(self.kubectl("get", "pods,statefulsets,jobs,pvc", "--output=wide"))
+        print(*self.kubectl("events", "--types=Warning").splitlines()[-30:], sep="\n")
+        options = ["--selector=app.kubernetes.io/name=bessemer", "--prefix", "--tail=20", "--ignore-errors"]
+        subprocess.run(["kubectl", "logs", f"--namespace={self.namespace}", *options], timeout=WAIT_SECONDS)
+
+    def pod(self, suffix: str) -> Any:
+        return self.get(f"pods/bessemer-{suffix}")
+
+    def container_id(self, suffix: str) -> str | None:
+        """Returns an id that changes with each restart, or None unless the pod keeps running."""
+        pod = self.pod(suffix)
+        running = [it["containerID"] for it in pod["status"].get("containerStatuses", []) if "running" in it["state"]]
+        return running[0] if running and "deletionTimestamp" not in pod["metadata"] else None
 
     def is_ready(self, suffix: str) -> bool:
-        return is_ready(self.get(f"pods/bessemer-{suffix}"))
+        return bool(ready_since(self.pod(suffix)))
 
-    def log(self, prefix: str) -> str:
-        return "".join(it.read_text() for it in self.processes.dir.glob(f"{self.namespace}-bessemer-{prefix}*.log"))
+    def log(self, suffix: str) -> str:
+        return self.kubectl("logs", f"bessemer-{suffix}")
+
+    def exec(self, suffix: str, *words: str, stdin: str = "") -> str:
+        options = ["--stdin"] if stdin else []
+        return self.kubectl("exec", *options, f"bessemer-{suffix}", "--", *words, stdin=stdin)
 
     def cli(self, *words: str) -> str:
-        return output(self.pod("admin-1").exec("bessemer", *words))
+        return self.exec("admin-1", "bessemer", *words)
 
     def status(self) -> Any:
         return json.loads(self.cli("cluster", "status", "-o", "json"))["status"]
@@ -109,22 +138,26 @@ class Release:
         self.wait(lambda: self.cli("cluster", "promote", str(number), "--wait"), "a voter")
 
     def run_credentials_job(self, expected: str = "all Secrets are current") -> None:
-        suffix = f"renew-{secrets.token_hex(3)}"
-        self.kubectl("create", "job", f"bessemer-{suffix}", "--from=cronjob/bessemer-credentials")
-        self.wait(lambda: expected in self.log(suffix), f"the job to print '{expected}'")
-        self.kubectl("delete", "job", f"bessemer-{suffix}", "--cascade=foreground")
+        name = f"bessemer-renew-{secrets.token_hex(3)}"
+        self.kubectl("create", "job", name, "--from=cronjob/bessemer-credentials")
+        logs = ["logs", f"--selector=job-name={name}", "--tail=-1"]
+        self.wait(lambda: expected in self.kubectl(*logs), f"the job to print '{expected}'")
+        self.kubectl("delete", "job", name, "--cascade=foreground")
 
     def tls(self) -> ssl.SSLContext:
         return ssl.create_default_context(cadata=self.secret("ca")["tls.crt"].decode())
 
-    def request(self, method: str, path: str, body: object = None, password: bytes | None = None) -> web.Response:
+    def request(
+        self, method: str, path: str, body: object = None, password: bytes | None = None, member: int | None = None
+    ) -> web.Response:
         """Calls the REST API as the operator does with the settings of docs/guides/metal3.md."""
         login = self.secret("rest")
         basic = base64.b64encode(login["username"] + b":" + (password or login["password"])).decode()
-        url = f"https://bessemer.{self.namespace}.svc:6380/v1/{path}"
+        host = self.member_address(member).partition(":")[0] if member else f"bessemer.{self.namespace}.svc"
+        url = f"https://{host}:6380/v1/{path}"
         return web.request(method, url, body, {"Authorization": f"Basic {basic}"}, self.tls())
 
-    def rest(self, method: str, path: str, body: object = None) -> Any:
-        response = self.request(method, path, body)
+    def rest(self, method: str, path: str, body: object = None, member: int | None = None) -> Any:
+        response = self.request(method, path, body, member=member)
         check(response.status < 300, f"{method} {path}: {response.status} {response.body!r}")
         return response.json() if response.body else None

@@ -1,9 +1,9 @@
 """The checks that need only `helm template`."""
 
-import tomllib
-
 from control_plane import Json
-from release import CHART, MINIMAL, ROOT, helm
+from images import VERSION
+from release import MINIMAL, helm
+from released import CHART
 from testbed.checks import check
 from testbed.processes import output
 
@@ -19,6 +19,9 @@ REFUSED: list[tuple[Json, str]] = [
     ({"conductor.replicas": 3}, "replicas"),
     ({"api.replicas": 2}, "replicas"),
     ({"api.storage.size": "big"}, "size"),
+    ({"conductor.storage.size": "big"}, "size"),
+    ({"conductor.storage.className": "ssd"}, "size"),
+    ({"admin.backup.compress": "yes"}, "compress"),
     ({"api.resources.limit": {}}, "limit"),
     ({"clusterId": "mine"}, "clusterId"),
     ({"image.repository": ""}, "image.repository"),
@@ -53,5 +56,12 @@ def check_values() -> None:
     bare = output(helm("template", MINIMAL | {"credentials.generate": False, "admin.enabled": False}))
     check("-credentials" not in bare and "-admin" not in bare, "a disabled part was rendered")
 
-    version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
-    check(f"appVersion: {version}\n" in (CHART / "Chart.yaml").read_text(), f"appVersion is not {version}")
+    own_logs = {"conductor.storage.size": "1Gi", "conductor.config.logs.dir": "/srv/logs"}
+    check('"dir" = "/srv/logs"' in output(helm("template", MINIMAL | own_logs)), "the user's logs.dir is not used")
+
+    check(f"appVersion: {VERSION}\n" in (CHART / "Chart.yaml").read_text(), f"appVersion is not {VERSION}")
+
+
+if __name__ == "__main__":
+    check_values()
+    print("values: ok")
