@@ -83,5 +83,7 @@ class ControlPlane:
 
 def ready_since(item: Json) -> str | None:
     """Returns the time at which a pod or a node became ready, or None if it is not ready."""
-    conditions = item["status"].get("conditions", [])
-    return next((it["lastTransitionTime"] for it in conditions if (it["type"], it["status"]) == ("Ready", "True")), None)
+    for condition in item["status"].get("conditions", []):
+        if (condition["type"], condition["status"]) == ("Ready", "True"):
+            return str(condition["lastTransitionTime"])
+    return None

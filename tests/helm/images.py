@@ -26,6 +26,8 @@ CONFIG = {
     "Entrypoint": ["tini", "-s", "--"],
 }
 IMAGES = WORK / "images"
+# Unoptimised programs take hundreds of megabytes, and the host may be busy.
+SLOW_SECONDS = 1800
 
 
 def program(name: str, version: str = VERSION) -> Path:
@@ -67,7 +69,7 @@ def _add_programs(source: Path, version: str, contents: Path) -> Path:
     tree, layer = IMAGES / version, contents / f"{version}.tar"
     (tree / "usr/bin").mkdir(parents=True)
     for name in PROGRAMS:
-        run("strip", "-o", program(name, version), source / name)
+        run("strip", "-o", program(name, version), source / name, seconds=SLOW_SECONDS)
     # The simulated machine downloads these files, but runs the agent as a process.
     ramdisk = tree / "usr/share/bessemer/ramdisk"
     ramdisk.mkdir(parents=True)

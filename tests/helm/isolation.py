@@ -45,7 +45,7 @@ def isolate() -> None:
 
 def check_host_is_read_only(*enter: str) -> None:
     """`enter` is a command that runs its arguments in another mount namespace."""
-    paths = [*HOST_DIRECTORIES, *CGROUPS.iterdir(), SYSCTL / "vm/swappiness", SYSCTL / "kernel/pid_max"]
+    paths = [*map(Path, HOST_DIRECTORIES), *CGROUPS.iterdir(), SYSCTL / "vm/swappiness", SYSCTL / "kernel/pid_max"]
     writable = run(*enter, "find", "-H", *paths, "-maxdepth", "0", "-writable")
     check(not writable, f"the test could change the host, because these are writable:\n{writable}")
 

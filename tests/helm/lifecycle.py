@@ -1,4 +1,4 @@
-"""The procedures of docs/guides/kubernetes.md: Helm, load balancers, and restricted Pod Security."""
+"""The procedures of docs/guides/kubernetes.md, with load balancers and restricted Pod Security."""
 
 import ssl
 from collections.abc import Iterator

@@ -10,7 +10,7 @@ from pathlib import Path
 from urllib.parse import urljoin
 
 from images import VERSION, program
-from network import SERVERS, ON_MACHINE
+from network import ON_MACHINE, SERVERS
 from release import Release
 from testbed.checks import check
 from testbed.processes import Process, Processes, kill, run

@@ -9,7 +9,7 @@ import os
 import shutil
 from pathlib import Path
 
-from images import PAUSE
+from images import PAUSE, SLOW_SECONDS
 from isolation import check_host_is_read_only
 from network import NODES, POD_RANGE, POD_SUBNETS, SERVERS
 from testbed.processes import Processes, run
@@ -55,7 +55,7 @@ class Node:
         self._serve("containerd", f"--config={self._configure_containerd()}")
         processes.wait_until(self._socket.exists, f"containerd on {name}")
         ctr = [*self._enter, "ctr", f"--address={self._socket}", "--namespace=k8s.io"]
-        run(*ctr, "images", "import", images, seconds=900)
+        run(*ctr, "images", "import", images, seconds=SLOW_SECONDS)
 
         config = self._dir / "kubelet.json"
         config.write_text(json.dumps(KUBELET | {"containerRuntimeEndpoint": f"unix://{self._socket}"}))

@@ -33,7 +33,7 @@ def install_released_chart(site: Release) -> None:
 
 
 def repair_first_member(site: Release) -> None:
-    """A taint keeps member 1 down until an upgrade tolerates it. Runs the commands that Helm prints."""
+    """A taint keeps member 1 down until an upgrade tolerates it. Runs the commands Helm prints."""
     namespace = f"--namespace={site.namespace}"
     site.kubectl("taint", "nodes", "--all", "reserved:NoSchedule")
     site.kubectl("delete", "pod", "bessemer-api-1")
@@ -70,7 +70,7 @@ def roll_back_wrong_key(site: Release) -> None:
 
 
 def refuse_only_unsafe_rollouts(site: Release) -> None:
-    """Sets the readiness of pods that are never scheduled. In `states`, + is ready, starting at member 1."""
+    """Sets the readiness of unscheduled pods. In `states`, + is ready, starting at member 1."""
     shrink = {"api.replicas": 3, "api.confirmResize": "5-to-3"}
     cases: list[tuple[str, Json, bool]] = [
         ("+", {}, True),
@@ -111,7 +111,7 @@ def write(site: Release) -> object:
 
 
 def check_writes_continue(site: Release, *members: int) -> None:
-    """For ten seconds, every write must succeed without a retry, and `members` must keep running."""
+    """For ten seconds, each write must succeed at once, and `members` must keep running."""
     containers = {number: site.container_id(f"api-{number}") for number in members}
     deadline = time.monotonic() + 10
     while time.monotonic() < deadline:

@@ -41,7 +41,9 @@ class Release:
         self.kubectl("create", "namespace", namespace)
 
     def kubectl(self, *words: str, stdin: str = "") -> str:
-        return run("kubectl", "--namespace", self.namespace, *words, stdin=stdin, seconds=WAIT_SECONDS)
+        # On a busy host, the API server's first OpenAPI response takes longer than the default.
+        options = [f"--namespace={self.namespace}", f"--request-timeout={WAIT_SECONDS}s"]
+        return run("kubectl", *options, *words, stdin=stdin, seconds=WAIT_SECONDS)
 
     def get(self, path: str) -> Any:
         return self.api.call("GET", f"namespaces/{self.namespace}/{path}")

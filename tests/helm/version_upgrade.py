@@ -63,16 +63,14 @@ def back_up_with_old_program(site: Release) -> None:
 
 
 def upgrade(site: Release) -> None:
-    def read_node() -> object:
-        node = site.rest("GET", NODE)
-        return {key: node[key] for key in ("uuid", "provision_state", "power_state", "driver_info", "instance_info")}
-
     def write() -> None:
         keys.append(f"written-{len(keys)}")
         workstation.cli("node", "set", NAME, "--extra", f"{keys[-1]}=yes")
 
     def read_state() -> object:
-        return site.status()["cluster_id"], site.secrets(), scheduled_backups(site), read_node()
+        node = site.rest("GET", NODE)
+        fields = [node[key] for key in ("uuid", "provision_state", "power_state", "driver_info", "instance_info")]
+        return site.status()["cluster_id"], site.secrets(), scheduled_backups(site), fields
 
     workstation, before = Workstation(site, "anna", PREVIOUS_VERSION), read_state()
     keys: list[str] = []
