@@ -94,7 +94,7 @@ def gitops(site: Release) -> Iterator[str]:
     site.kubectl("delete", "secret", "bessemer-ca")
     site.run_credentials_job()
     check(site.secret("ca")["tls.crt"] != ca.read_bytes(), "the authority was not replaced")
-    site.kubectl("delete", "pod", "--selector=app.kubernetes.io/name=bessemer")
+    site.delete("pod", "--selector=app.kubernetes.io/name=bessemer")
     site.settle()
     machine.deploy("rebuild")
     yield "replace the authority"

@@ -113,16 +113,16 @@ def renew(site: Release) -> None:
 
 
 def lose_volume(site: Release) -> None:
-    site.kubectl("delete", "pvc/data-bessemer-api-1", "pod/bessemer-api-1")
+    site.delete("pvc/data-bessemer-api-1", "pod/bessemer-api-1")
     site.wait(lambda: "its data directory is empty" in site.log("api-1"), "the member to refuse to start")
     check(not site.is_ready("api-1"), "a member without data is ready")
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "bessemer-api-2"}}
     response = site.api.request("POST", f"/api/v1/namespaces/{site.namespace}/pods/bessemer-api-2/eviction", eviction)
     check(response.status == 429, "the disruption budget allows the loss of the quorum")
     site.cli("cluster", "remove", "1")
-    site.kubectl("delete", "pvc/data-bessemer-api-1", "pod/bessemer-api-1")
+    site.delete("pvc/data-bessemer-api-1", "pod/bessemer-api-1")
     site.add_member(1)
-    site.kubectl("delete", "pvc/data-bessemer-image-cache-1", "pod/bessemer-image-cache-1")
+    site.delete("pvc/data-bessemer-image-cache-1", "pod/bessemer-image-cache-1")
     site.settle()
 
 
@@ -149,7 +149,7 @@ def restore(site: Release) -> None:
     check(format_version(site, name) == 2, "the scheduled backup is not compressed")
 
     site.upgrade({"maintenance": True}, wait=False)
-    site.kubectl("delete", "pod", MEMBERS)
+    site.delete("pod", MEMBERS)
     site.settle()
     for number in (1, 2, 3):
         site.exec(f"api-{number}", "mv", f"{DATA}/api", f"{DATA}/api.old")
@@ -157,7 +157,7 @@ def restore(site: Release) -> None:
     options = [f"--data-dir={DATA}/api", "--member-id=1", f"--address={site.member_address(1)}"]
     site.exec("api-1", "bessemer", "cluster", "restore", "/tmp/site.backup", *options)
     site.upgrade({"maintenance": False, "nats": {}}, wait=False)
-    site.kubectl("delete", "pod", MEMBERS)
+    site.delete("pod", MEMBERS)
     site.add_member(2)
     site.add_member(3)
     site.settle()

@@ -36,7 +36,7 @@ def repair_first_member(site: Release) -> None:
     """A taint keeps member 1 down until an upgrade tolerates it. Runs the commands Helm prints."""
     namespace = f"--namespace={site.namespace}"
     site.kubectl("taint", "nodes", "--all", "reserved:NoSchedule")
-    site.kubectl("delete", "pod", "bessemer-api-1")
+    site.delete("pod", "bessemer-api-1")
     site.wait(lambda: write(site) and site.is_ready("api-2") and site.is_ready("api-3"), "a quorum without member 1")
 
     refused = helm("upgrade", site.values | CHANGE, namespace)

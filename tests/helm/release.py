@@ -94,6 +94,16 @@ class Release:
         path = f"/apis/apps/v1/namespaces/{self.namespace}/statefulsets"
         self.wait(lambda: all(map(is_settled, self.api.call("GET", path)["items"])), "ready pods")
 
+    def delete(self, *words: str) -> None:
+        """Deletes pods or claims. kubectl's own wait can hang if a successor takes the name."""
+
+        def uids(*selection: str) -> set[str]:
+            return set(self.kubectl("get", *selection, "--no-headers", "-o=custom-columns=:.metadata.uid").split())
+
+        deleted = uids(*words)
+        self.kubectl("delete", "--wait=false", *words)
+        self.wait(lambda: deleted.isdisjoint(uids("pods,pvc")), f"the deletion of {' '.join(words)}")
+
     def uninstall(self) -> None:
         run("helm", "uninstall", "bessemer", f"--namespace={self.namespace}")
         self.wait(lambda: not self.get("pods")["items"], "the pods to end")

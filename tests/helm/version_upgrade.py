@@ -40,7 +40,7 @@ def version_upgrade(site: Release) -> Iterator[str]:
     add_conductor_storage(site)
     machine.deploy("rebuild")
     log = machine.operation_log()
-    site.kubectl("delete", "pod", "--selector=app.kubernetes.io/component=conductor")
+    site.delete("pod", "--selector=app.kubernetes.io/component=conductor")
     site.settle()
     machine.check_operation_log(log)
     site.cli("event", "verify")
