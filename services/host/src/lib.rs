@@ -6,6 +6,7 @@
 //! This crate is internal, and may change in any release; programs should use `bessemer-client`
 //! and `bessemer-proto`.
 
+pub mod backup_writer;
 pub mod certificates;
 pub mod checks;
 mod error;

@@ -1,22 +1,39 @@
 //! `bessemer cluster backup` and `restore`.
 
-use std::io::Write;
+use std::fs::File;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use bessemer_api::MemberId;
 use bessemer_api::backup::{self, Header, RestoreError, Restored, SoleMember};
 use bessemer_client::Client;
 use bessemer_domain::State;
+use bessemer_host::backup_writer::BackupWriter;
 use bessemer_proto::v1::BackupRequest;
 use bessemer_runtime::chain;
 use clap::Args;
 use serde_json::json;
 use tonic::Streaming;
 
+use super::backup_series::Series;
 use crate::commands::event::chain::instant;
 use crate::failure::Failure;
 use crate::output::{AtomicFile, fields, print, quantity};
 use crate::session::Session;
+
+/// `bessemer cluster backup`.
+#[derive(Debug, Args)]
+pub(crate) struct Backup {
+    /// Output file; an existing backup is replaced atomically. With --keep, a directory
+    file: PathBuf,
+    /// Compress the backup. Versions before 0.3.0 cannot restore it
+    #[arg(long)]
+    compress: bool,
+    /// Write scheduled-TIME.backup into the directory, and keep the newest N such files. On a full
+    /// disk, older ones make room; the newest never does
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    keep: Option<u16>,
+}
 
 /// `bessemer cluster restore`.
 #[derive(Debug, Args)]
@@ -34,15 +51,6 @@ pub(crate) struct Restore {
     address: String,
 }
 
-/// Writes a backup to a temporary file, verifies it, and renames it to `file`.
-async fn save(client: &Client, file: &Path) -> Result<Header, Failure> {
-    let unfinished = AtomicFile::beside(file)?;
-    receive(client.backup(BackupRequest {}).await?, &unfinished).await?;
-    let header = check(unfinished.path()).await?;
-    unfinished.finish()?;
-    Ok(header)
-}
-
 /// The current time, for file names that sort by it.
 pub(crate) fn timestamp() -> String {
     let now = time::OffsetDateTime::now_utc();
@@ -56,28 +64,59 @@ pub(crate) fn keys_needed(state: &State) -> Vec<String> {
     bessemer_secrets::keys_needed(&text).into_iter().map(str::to_owned).collect()
 }
 
-pub(super) async fn write(session: &Session, file: &Path) -> Result<(), Failure> {
-    let header = save(&session.client, file).await?;
-    let size_bytes = std::fs::metadata(file)
-        .map_err(|error| Failure::failed(format!("cannot read {}: {error}", file.display())))?
-        .len();
-    show(session, file, &header, size_bytes)
+impl Backup {
+    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let series = self.keep.map(|keep| Series::new(&self.file, keep.into())).transpose()?;
+        let file = series.as_ref().map_or_else(|| self.file.clone(), Series::next_file);
+        let header = self.save(&session.client, &file, series.as_ref()).await?;
+        series.iter().try_for_each(|it| it.prune(&file))?;
+        let size_bytes = std::fs::metadata(&file)
+            .map_err(|error| Failure::failed(format!("cannot read {}: {error}", file.display())))?
+            .len();
+        show(session, &file, &header, size_bytes)
+    }
+
+    /// Writes a backup to a temporary file, verifies it, and renames it to `file`.
+    async fn save(
+        &self,
+        client: &Client,
+        file: &Path,
+        series: Option<&Series>,
+    ) -> Result<Header, Failure> {
+        let unfinished = AtomicFile::beside(file)?;
+        loop {
+            let out = unfinished.create()?;
+            let slices = client.backup(BackupRequest {}).await?;
+            let Err(error) = receive(slices, &out, self.compress).await? else { break };
+            let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+            if !is_full || !series.map_or(Ok(false), Series::make_room)? {
+                return Err(unfinished.broken(&error));
+            }
+        }
+        let header = check(unfinished.path()).await?;
+        unfinished.finish()?;
+        Ok(header)
+    }
 }
 
+/// The inner error is the file's.
 async fn receive(
     mut slices: Streaming<bessemer_proto::v1::BackupResponse>,
-    to: &AtomicFile,
-) -> Result<(), Failure> {
-    let mut out = to.create()?;
+    out: &File,
+    compresses: bool,
+) -> Result<io::Result<()>, Failure> {
+    let mut writer = BackupWriter::new(out, compresses);
     loop {
         let slice = slices.message().await.map_err(|status| {
             Failure::failed(format!("the member interrupted the backup: {}", status.message()))
                 .hint("run the command again; another member can be asked with --api")
         })?;
         let Some(slice) = slice else { break };
-        out.write_all(&slice.slice).map_err(|error| to.broken(&error))?;
+        if let Err(error) = writer.write(&slice.slice) {
+            return Ok(Err(error));
+        }
     }
-    out.sync_all().map_err(|error| to.broken(&error))
+    Ok(writer.finish().and_then(|()| out.sync_all()))
 }
 
 /// Verifies the whole backup file.

@@ -1,6 +1,7 @@
 //! `bessemer cluster`: status, membership, settings and backups.
 
 pub(crate) mod backup;
+mod backup_series;
 mod holds;
 mod members;
 pub(crate) mod recover;
@@ -9,7 +10,6 @@ pub(crate) mod versions;
 
 pub(crate) use members::promote;
 
-use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use bessemer_proto::v1::{
@@ -71,10 +71,7 @@ pub(crate) enum ClusterCommand {
     /// Take a snapshot on the contacted member, so that it can truncate its log.
     Snapshot,
     /// Write the event history and state to a file, and verify it.
-    Backup {
-        /// Output file; an existing backup is replaced atomically.
-        file: PathBuf,
-    },
+    Backup(backup::Backup),
     /// Restore a backup into the data directory of a new one-member cluster; the directory must not
     /// be in use.
     Restore(backup::Restore),
@@ -120,7 +117,7 @@ impl ClusterCommand {
             Self::Release(release) => release.run(session).await,
             Self::Settings(settings) => settings.run(session).await,
             Self::Snapshot => snapshot(session).await,
-            Self::Backup { file } => backup::write(session, &file).await,
+            Self::Backup(backup) => backup.run(session).await,
             Self::Recover(recover) => Box::pin(recover.run(session)).await,
             Self::Restore(restore) => restore.run(session).await,
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read};
 use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{INTERVAL, Manager};
 use crate::Error;
-use crate::files::record::from_json;
+use crate::backup_writer::BackupWriter;
 use crate::files::{Access, Draft, hosts_among};
 use crate::plan::View;
 use crate::plan::backups::{self, Backup, Cleanup, timestamp};
@@ -30,13 +30,6 @@ const HEADER_BYTES_MAX: u64 = 1 << 20;
 
 /// In place of a revision. Such a file sorts last, and so is verified and replaced.
 const NO_HEADER: u64 = u64::MAX;
-
-const COMPRESSED_VERSION: u32 = 2;
-const COMPRESSION_LEVEL: i32 = 7;
-
-/// Scripts read the header as a line of text. Python decodes a whole block of this size for that,
-/// and would fail on compressed bytes in it.
-const HEADER_BLOCK_BYTES: usize = 8192;
 
 pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
     let directory = manager.dirs.var().join("backups");
@@ -177,8 +170,7 @@ async fn receive(manager: &Manager, view: &View, path: &Path) -> Result<Draft, E
     let compresses = view.site.setting(settings::BACKUP_COMPRESS) == Some(true);
     let mut slices = manager.client().backup(v1::BackupRequest {}).await?;
     let draft = Draft::create(path.to_owned(), Access::Secret).map_err(&failed)?;
-    let mut file = &draft.file;
-    let mut encoder = None;
+    let mut writer = BackupWriter::new(&draft.file, compresses);
     loop {
         let next = timeout(SILENCE_TIMEOUT, slices.message()).await;
         let next = next.map_err(|_| Error::Backup("the member has stopped sending".to_owned()))?;
@@ -186,27 +178,8 @@ async fn receive(manager: &Manager, view: &View, path: &Path) -> Result<Draft, E
         if Space::of(path).map_err(&failed)?.spare_bytes() < next.slice.len() as u64 {
             return Err(failed(ErrorKind::StorageFull.into()));
         }
-        if compresses && encoder.is_none() {
-            file.write_all(&compressed_header(&next.slice)?).map_err(&failed)?;
-            encoder = Some(zstd::Encoder::new(file, COMPRESSION_LEVEL).map_err(&failed)?);
-        }
-        let written = block_in_place(|| match &mut encoder {
-            Some(encoder) => encoder.write_all(&next.slice),
-            None => file.write_all(&next.slice),
-        });
-        written.map_err(&failed)?;
+        block_in_place(|| writer.write(&next.slice)).map_err(&failed)?;
     }
-    encoder.map(zstd::Encoder::finish).transpose().map_err(failed)?;
+    writer.finish().map_err(failed)?;
     Ok(draft)
-}
-
-/// The first line of a compressed backup, from the start of the plain one.
-fn compressed_header(start: &[u8]) -> Result<Vec<u8>, Error> {
-    let first = start.lines().next().and_then(Result::ok).unwrap_or_default();
-    let mut header: serde_json::Map<_, _> = from_json(&first, "the backup's header")?;
-    header.insert("version".to_owned(), COMPRESSED_VERSION.into());
-    let mut line = serde_json::Value::from(header).to_string().into_bytes();
-    line.resize((line.len() + 1).next_multiple_of(HEADER_BLOCK_BYTES) - 1, b' ');
-    line.push(b'\n');
-    Ok(line)
 }
