@@ -139,6 +139,9 @@ impl FeatureLevel {
     /// From this level, a host's reboot record decides the drain of its conductor.
     pub const DERIVES_DRAINS: Self = Self(8);
 
+    /// From this level, a system that does not report its boot stays on.
+    pub(crate) const KEEPS_SILENT_SYSTEMS: Self = Self(8);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

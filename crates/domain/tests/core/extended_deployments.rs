@@ -151,3 +151,25 @@ fn only_the_first_report_after_the_boot_counts() {
     let addresses = reported_boot().node().deployment.as_ref().unwrap().addresses.clone();
     assert_eq!(addresses, Some(vec!["10.0.0.2".parse().unwrap()]));
 }
+
+#[test]
+fn system_that_does_not_report_stays_on() {
+    use bessemer_domain::FeatureLevel;
+    use bessemer_domain::model::node::{DeploymentSpec, ProvisionState, Step};
+
+    let cases = [
+        (FeatureLevel::SUPPORTED, Step::WaitForBoot(600), false),
+        (FeatureLevel::SUPPORTED, Step::BootInstance, true),
+        (FeatureLevel(7), Step::WaitForBoot(600), true),
+    ];
+    for (to, step, is_powered_off) in cases {
+        let mut world = World::available();
+        world.expect(CommandBody::RaiseFeatureLevel { to });
+        let spec = DeploymentSpec { boot_timeout_seconds: Some(600), ..crate::world::deployment() };
+        world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+        world.begin(step);
+        crate::standby::fail(&mut world);
+        assert_eq!(world.node().provision.state, ProvisionState::DeployFailed);
+        assert_eq!(world.node().power.request.is_some(), is_powered_off, "{to}");
+    }
+}

@@ -295,8 +295,11 @@ impl CurrentStep<'_> {
             events.extend(self.moved(Trigger::Fail));
         }
         events.extend(self.node.pending_deployment().map(|_| Event::DeploymentCleared {}));
-        // Do not leave the machine running a partial deployment.
-        if state.is_held_by(self.node, self.plan) {
+        // Do not leave the machine running a partial deployment. A silent system is complete, and
+        // may only lack the means to report.
+        let is_complete = matches!(self.step.step, Step::WaitForBoot(_))
+            && state.feature_level >= FeatureLevel::KEEPS_SILENT_SYSTEMS;
+        if state.is_held_by(self.node, self.plan) && !is_complete {
             events.push(power_off(state));
         }
         events
