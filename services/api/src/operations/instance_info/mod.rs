@@ -74,14 +74,14 @@ pub(crate) fn described(
     };
     let boot_iso = info.text("boot_iso")?;
     let detects = interface == DeployInterface::Autodetect;
-    let detects_iso = detects && !boot_iso.is_empty();
+    let has_iso = !boot_iso.is_empty();
     // The kernel and the ramdisk of an image are for network boot, which only some need.
     let has_kernel = image.is_none() && info.has("kernel") && info.has("ramdisk");
     let boots_ramdisk =
-        interface == DeployInterface::Ramdisk || detects_iso || (detects && has_kernel);
+        interface == DeployInterface::Ramdisk || (detects && (has_iso || has_kernel));
     let installs = interface == DeployInterface::Anaconda;
-    // Clients often leave a kernel beside an ISO.
-    let boots_kernel = installs || (boots_ramdisk && !detects_iso);
+    // Clients often leave a kernel beside an ISO. As in Ironic, the ISO wins.
+    let boots_kernel = installs || (boots_ramdisk && !has_iso);
     let booted = |key| if boots_kernel { info.text(key) } else { Ok(String::new()) };
     Ok(v1::DeploymentSpec {
         traits: texts("instance_info.traits", info.0.get("traits").unwrap_or(&Value::Null))?,
@@ -399,6 +399,19 @@ mod tests {
             (spec.image, spec.partitions, spec.ramdisk.as_str()),
             (None, None, "http://a/r")
         );
+    }
+
+    #[test]
+    fn iso_wins_over_a_leftover_kernel() {
+        let info = json!({
+            "boot_iso": "http://a/live.iso", "kernel": "http://a/k", "ramdisk": "http://a/r",
+            "kernel_append_params": "quiet",
+        });
+        let spec = described_for(DeployInterface::Ramdisk, &info).unwrap();
+        let checked = bessemer_wire::deployment::spec_from_proto(&spec, DeployInterface::Direct);
+        let checked = checked.unwrap();
+        assert_eq!(checked.boot_iso.as_deref(), Some("http://a/live.iso"));
+        assert_eq!(checked.network_boot, None);
     }
 
     #[test]
