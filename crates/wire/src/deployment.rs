@@ -27,7 +27,7 @@ const ROOT_DEVICE_HINTS_MAX: usize = 32;
 pub fn to_proto(deployment: &Deployment) -> v1::Deployment {
     v1::Deployment {
         id: deployment.id.to_string(),
-        spec: Some(spec_to_proto(&deployment.spec)),
+        spec: Some(shown_spec(&deployment.spec)),
         requested_at: Some(time::to_proto(deployment.requested_at)),
         image: deployment.image.as_ref().map(resolved_image_to_proto),
         write: deployment.write.as_ref().map(write_report_to_proto),
@@ -37,6 +37,14 @@ pub fn to_proto(deployment: &Deployment) -> v1::Deployment {
         addresses: deployment.addresses.iter().flatten().map(ToString::to_string).collect(),
         installer: deployment.installer.as_ref().map(installation::report_to_proto),
     }
+}
+
+/// The request with the values that follow from it, which released programs read there.
+pub(crate) fn shown_spec(spec: &DeploymentSpec) -> v1::DeploymentSpec {
+    if spec.installation.is_none() && spec.effective_bootc() == spec.bootc {
+        return spec_to_proto(spec);
+    }
+    spec_to_proto(&spec.clone().with_derived_values())
 }
 
 /// The request as a message.

@@ -28,7 +28,7 @@ pub fn options_to_proto(installation: &Installation) -> v1::AnacondaOptions {
 pub fn from_proto(spec: &v1::DeploymentSpec) -> Result<Installation, Invalid> {
     let image = spec.image.clone().unwrap_or_default();
     let options = spec.anaconda.clone().unwrap_or_default();
-    Installation::try_new(&InstallationInput {
+    Installation::requested(&InstallationInput {
         image: image_input(&image),
         kernel: &spec.kernel,
         ramdisk: &spec.ramdisk,
@@ -84,10 +84,12 @@ mod tests {
     }
 
     #[test]
-    fn round_trips_with_install_tree_defaults() {
+    fn round_trips_without_install_tree_defaults() {
         let checked = spec_from_proto(&tree(), DeployInterface::Anaconda).unwrap();
         let out = spec_to_proto(&checked);
-        assert_eq!(out.kernel, "http://mirror/BaseOS/os/images/pxeboot/vmlinuz");
+        assert_eq!((out.kernel.as_str(), out.ramdisk.as_str()), ("", ""));
+        let installer = checked.installation.as_ref().unwrap().installer();
+        assert_eq!(installer.kernel, "http://mirror/BaseOS/os/images/pxeboot/vmlinuz");
         assert_eq!(out.image, tree().image);
         assert_eq!(spec_from_proto(&out, DeployInterface::Direct).unwrap(), checked);
 

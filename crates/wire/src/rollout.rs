@@ -31,7 +31,7 @@ pub fn to_proto(state: &State, rollout: &Rollout) -> v1::Rollout {
         }),
         spec: Some(v1::RolloutSpec {
             verb: rollout.spec.verb.to_string(),
-            deployment: Some(deployment::spec_to_proto(&rollout.spec.deployment)),
+            deployment: Some(deployment::shown_spec(&rollout.spec.deployment)),
             canary,
             max_in_flight,
             max_failed_percent: Some(max_failed_percent),

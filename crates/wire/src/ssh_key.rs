@@ -43,8 +43,8 @@ pub fn is_private(text: &str) -> bool {
     text.contains("PRIVATE KEY") || text.starts_with("PuTTY-User-Key-File")
 }
 
-/// Gives root the config drive's keys named `ssh-key-N`, because most bootc images have no
-/// cloud-init. Idempotent.
+/// Gives root the config drive's keys named `ssh-key-N`, as a member of version 0.1.0 expects from
+/// its client. Idempotent.
 pub fn share_with_bootc(spec: &mut DeploymentSpec) {
     let has_own = spec.bootc.as_ref().is_some_and(|options| !options.authorized_keys.is_empty());
     if spec.deploy_interface != DeployInterface::Bootc.as_str() || has_own {

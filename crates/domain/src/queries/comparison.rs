@@ -246,6 +246,9 @@ fn other_parts(
             spec.installation.clone(),
         )
     };
+    // Below feature level 8, a request was stored with its derived values.
+    let derived = |spec: &DeploymentSpec| options(&spec.clone().with_derived_values());
+    let has_same_options = options(wanted) == options(own) || derived(wanted) == derived(own);
     [
         ("user data", drive_has(|a, b| a.user_data == b.user_data)),
         ("network data", drive_has(|a, b| a.network_data == b.network_data)),
@@ -255,6 +258,6 @@ fn other_parts(
             drive_has(|a, b| (&a.vendor_data, &a.files) == (&b.vendor_data, &b.files)),
         ),
         ("partitions", partitions(wanted) == partitions(own)),
-        ("deployment options", is_same_interface && options(wanted) == options(own)),
+        ("deployment options", is_same_interface && has_same_options),
     ]
 }

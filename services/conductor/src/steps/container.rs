@@ -130,7 +130,7 @@ async fn install_task(context: &Context, job: &Job) -> Result<BootcInstallTask, 
     let pull_secret = pull_secret(context, &node, image_of(&spec)?)?;
     let mut task = BootcInstallTask {
         container: Some(pinned_to_proto(&container)),
-        options: spec.bootc.as_ref().map(options_to_proto),
+        options: spec.effective_bootc().as_ref().map(options_to_proto),
         upgrade_reference: upgrade_reference(&image_of(&spec)?.source).to_owned(),
         root_device: spec.root_device.into_iter().collect(),
         ..BootcInstallTask::default()

@@ -85,7 +85,7 @@ impl State {
             return Ok(request);
         };
         let named = request.deploy_steps.clone();
-        let mut spec = terms.inherit_from(basis, request)?;
+        let mut spec = terms.inherit_from(self.feature_level, basis, request)?;
         if self.feature_level >= FeatureLevel::RECORDS_SYSTEMS {
             self.drop_destructive_steps(node, &mut spec, |step| named.contains(step));
             if terms.keeps(Part::Partitions) && self.parts(node.id).inheritance.preserves_ephemeral

@@ -572,7 +572,7 @@ pub struct WriteReport {
 }
 
 impl Deployment {
-    /// The URL of its image, ISO or kernel.
+    /// The URL of its image, ISO, kernel or install tree.
     #[must_use]
     pub fn source(&self) -> Option<&str> {
         let spec = &self.spec;
@@ -581,8 +581,9 @@ impl Deployment {
         let urls = [
             spec.image.as_ref().map(|it| &it.source),
             spec.boot_iso.as_ref(),
-            boot.map(|it| &it.kernel),
+            boot.map(|it| &it.kernel).filter(|it| !it.is_empty()),
         ];
-        urls.into_iter().flatten().next().map(String::as_str)
+        let url = urls.into_iter().flatten().next().map(String::as_str);
+        url.or_else(|| Some(spec.installation.as_ref()?.source.url()))
     }
 }

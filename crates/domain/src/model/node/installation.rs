@@ -31,7 +31,7 @@ const DISK_BYTES_MIN: u64 = 4 << 30;
 pub struct Installation {
     /// What is installed.
     pub source: InstallSource,
-    /// The installer's kernel and ramdisk.
+    /// The installer's kernel and ramdisk. An empty URL stands for that of the install tree.
     pub boot: KernelAndRamdisk,
     /// URL of the installer's second stage. If unset, the install tree's is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -131,24 +131,26 @@ pub struct InstallationInput<'a> {
 }
 
 impl Installation {
+    /// [`Self::requested`], with the URLs of [`Self::installer`].
+    ///
+    /// # Errors
+    /// [`Invalid`] with the field's path, relative to the deployment.
+    pub fn try_new(input: &InstallationInput<'_>) -> Result<Self, Invalid> {
+        Self::requested(input).map(|it| Self { boot: it.installer(), ..it })
+    }
+
     /// Validates the input as far as possible without downloading anything. As in Ironic, a source
     /// that ends in `/` is an install tree, which provides the kernel and ramdisk. A live image
     /// contains no installer, so the input must name one.
     ///
     /// # Errors
     /// [`Invalid`] with the field's path, relative to the deployment.
-    pub fn try_new(input: &InstallationInput<'_>) -> Result<Self, Invalid> {
+    pub fn requested(input: &InstallationInput<'_>) -> Result<Self, Invalid> {
         let source = InstallSource::try_new(&input.image, !input.stage2.is_empty())
             .map_err(|it| it.under("image"))?;
-        let own = |name: &str| match &source {
-            InstallSource::Tree { url } => format!("{url}{name}"),
-            InstallSource::LiveImage { .. } => String::new(),
-        };
-        let or_own =
-            |given: &str, name| if given.is_empty() { own(name) } else { given.to_owned() };
         let boot = KernelAndRamdisk {
-            kernel: or_own(input.kernel, TREE_KERNEL),
-            ramdisk: or_own(input.ramdisk, TREE_RAMDISK),
+            kernel: input.kernel.to_owned(),
+            ramdisk: input.ramdisk.to_owned(),
             arguments: input.arguments.clone(),
         };
         let stage2 = Some(input.stage2.to_owned()).filter(|it| !it.is_empty());
@@ -163,12 +165,26 @@ impl Installation {
                 return Err(Invalid::new(field, "", reason));
             }
         }
-        boot.check_urls()?;
+        source.installer(&boot).check_urls()?;
         if let Some(stage2) = &stage2 {
             check_boot_url("anaconda.stage2", stage2)?;
         }
         let ks_template = KsTemplate::read(input.ks_template)?;
         Ok(Self { source, boot, stage2, ks_template })
+    }
+
+    /// The kernel and ramdisk to boot: those of the request, or else those of the install tree.
+    #[must_use]
+    pub fn installer(&self) -> KernelAndRamdisk {
+        self.source.installer(&self.boot)
+    }
+
+    /// The kernel and ramdisk, unless they are the install tree's own. Below feature level 8, those
+    /// are stored as if the request had named them.
+    pub(crate) fn foreign_installer(&self) -> [String; 2] {
+        let own = [TREE_KERNEL, TREE_RAMDISK].map(|path| self.source.file(path));
+        [&self.boot.kernel, &self.boot.ramdisk]
+            .map(|url| if own.contains(url) { String::new() } else { url.clone() })
     }
 
     /// Arguments for the installer's kernel, in addition to those in the request.
@@ -214,6 +230,30 @@ impl Installation {
 }
 
 impl InstallSource {
+    /// The URL of the install tree or of the live image.
+    #[must_use]
+    pub fn url(&self) -> &str {
+        let (Self::Tree { url } | Self::LiveImage { url, .. }) = self;
+        url
+    }
+
+    /// The URL of a file in the install tree. Empty for a live image.
+    fn file(&self, path: &str) -> String {
+        match self {
+            Self::Tree { url } => format!("{url}{path}"),
+            Self::LiveImage { .. } => String::new(),
+        }
+    }
+
+    fn installer(&self, named: &KernelAndRamdisk) -> KernelAndRamdisk {
+        let or_own = |url: &str, path| if url.is_empty() { self.file(path) } else { url.into() };
+        KernelAndRamdisk {
+            kernel: or_own(&named.kernel, TREE_KERNEL),
+            ramdisk: or_own(&named.ramdisk, TREE_RAMDISK),
+            arguments: named.arguments.clone(),
+        }
+    }
+
     /// The SHA-256 of a live image, if its checksum is one.
     #[must_use]
     pub fn sha256(&self) -> Option<&str> {

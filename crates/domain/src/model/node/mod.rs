@@ -9,6 +9,7 @@ mod container;
 mod controller_raid;
 mod deploy_interface;
 mod deployment;
+mod derived;
 mod disk_hint;
 mod disk_policy;
 mod failure;

@@ -233,7 +233,7 @@ impl DeploymentSpec {
                 needs_interface("kernel", &asked.kernel, EITHER, boot)
             }
             (.., Some(installation)) if boot != BootInterface::Ipxe => {
-                needs_interface("kernel", &installation.boot.kernel, "`ipxe`", boot)
+                needs_interface("kernel", &installation.installer().kernel, "`ipxe`", boot)
             }
             _ if is_ramdisk && self.config_drive.is_some() && !boot.is_virtual_media() => {
                 needs_interface("config_drive", "", "`redfish-virtual-media`", boot)

@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 
 use super::{ImageRequest, Part, PartitionRequest, SourceRequest, Terms};
-use crate::model::Invalid;
 use crate::model::node::{
     BootcOptions, ConfigDrive, DeployInterface, Deployment, DeploymentSpec, ImageType, Node,
     PartitionLayout, RequestedStep,
 };
+use crate::model::{FeatureLevel, Invalid};
 
 /// The values of the previous deployment that the terms do not reset.
 struct Kept {
@@ -75,7 +75,7 @@ impl Terms {
     /// Completes a request with the source and options of the previous deployment.
     #[must_use]
     pub fn complete(&self, previous: &Deployment, mut new: SourceRequest) -> SourceRequest {
-        let Kept { interface, source: old, .. } = self.kept(previous);
+        let Kept { interface, source: mut old, .. } = self.kept(previous);
         let repeats_source = !new.names_source();
         // An adoption may have no source, and an ISO does not suit the interface of an image.
         let is_same_kind = if new.deploy_interface.is_empty() {
@@ -89,6 +89,12 @@ impl Terms {
         if !is_same_kind {
             return new;
         }
+        if let Some((installation, image)) =
+            previous.spec.installation.as_ref().zip(new.image.as_ref())
+            && installation.source.url() != image.source
+        {
+            [old.kernel, old.ramdisk] = installation.foreign_installer();
+        }
         if repeats_source {
             new.image = old.image;
             new.boot_iso = old.boot_iso;
@@ -101,7 +107,7 @@ impl Terms {
         if !new.image.as_ref().is_some_and(|it| ImageRequest::is_prepared(&it.source)) {
             fill(&mut new.download_source, old.download_source);
         }
-        if !new.kernel.is_empty() {
+        if !new.kernel.is_empty() || old.installer.is_some() {
             fill(&mut new.kernel_arguments, old.kernel_arguments);
         }
         if let Some(old) = old.installer {
@@ -122,17 +128,23 @@ impl Terms {
     /// [`Invalid`] if the config drives cannot be merged.
     pub fn inherit(&self, node: &Node, new: DeploymentSpec) -> Result<DeploymentSpec, Invalid> {
         match &node.deployment {
-            Some(previous) => self.inherit_from(previous, new),
+            Some(previous) => self.inherit_from(FeatureLevel::SUPPORTED, previous, new),
             None => Ok(new),
         }
     }
 
     pub(crate) fn inherit_from(
         &self,
+        level: FeatureLevel,
         previous: &Deployment,
         mut new: DeploymentSpec,
     ) -> Result<DeploymentSpec, Invalid> {
-        let old = self.kept(previous);
+        let mut old = self.kept(previous);
+        // New SSH keys replace those of root.
+        let has_keys = new.config_drive.as_ref().is_some_and(|it| !it.ssh_keys().is_empty());
+        if has_keys && level >= FeatureLevel::STORES_REQUESTS {
+            old.bootc.iter_mut().for_each(|it| it.authorized_keys.clear());
+        }
         let interface = new.detected().deploy_interface;
         let is_same_interface = interface == old.interface;
         if !is_same_interface && !new.uses_disks() {

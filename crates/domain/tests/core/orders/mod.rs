@@ -3,6 +3,7 @@
 
 mod allocations;
 mod comparison;
+mod derived;
 mod holders;
 mod inheritance;
 mod operations;

@@ -33,7 +33,7 @@ pub(super) async fn check(drive: &mut v1::ConfigDrive) -> Result<(), Invalid> {
 pub(crate) async fn warning(spec: &DeploymentSpec) -> Option<String> {
     let drive = deployment::spec_to_proto(spec).config_drive?;
 
-    let root_has_keys = spec.bootc.as_ref().is_some_and(|it| !it.authorized_keys.is_empty());
+    let root_has_keys = spec.effective_bootc().is_some_and(|it| !it.authorized_keys.is_empty());
     let examine = move || {
         let keys = drive.meta_data.as_ref().and_then(|it| it.fields.get(KEYS));
         let keys = keys.filter(|_| !root_has_keys).map(texts).unwrap_or_default();

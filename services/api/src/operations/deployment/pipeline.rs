@@ -3,7 +3,7 @@
 use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, ImageChecksum, Node};
 use bessemer_domain::model::order::{Content, Terms};
 use bessemer_domain::queries::warnings::of_network;
-use bessemer_domain::{Invalid, State};
+use bessemer_domain::{FeatureLevel, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::ApiError;
 use bessemer_wire::deployment::spec_from_proto;
@@ -82,7 +82,7 @@ impl Api {
             Ok::<_, Invalid>(spec)
         };
         let enabled = |spec| self.check_deployment_enabled(&spec).map(|()| spec);
-        match purpose {
+        let spec = match purpose {
             Purpose::Deploy(node) => enabled(for_node(node)?),
             Purpose::Stage(node) => enabled(parse(Some(node), DeployInterface::Direct)?),
             Purpose::Adopt(node) => for_node(node),
@@ -92,7 +92,9 @@ impl Api {
                     add_steps_of_traits(state, &given.traits, &mut spec).map(|()| spec)
                 })
                 .map_err(|invalid| invalid.under("spec")),
-        }
+        }?;
+        let has_older_conductors = state.feature_level() < FeatureLevel::STORES_REQUESTS;
+        Ok(if has_older_conductors { spec.with_derived_values() } else { spec })
     }
 
     /// Adds to `terms` the warning about the first boot on `nodes`, and the digest of the source.

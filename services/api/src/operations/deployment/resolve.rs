@@ -8,7 +8,7 @@ use bessemer_domain::model::order::{Content, ImageRequest};
 use bessemer_domain::model::site::settings;
 use bessemer_domain::{Invalid, Remedy};
 use bessemer_proto::v1;
-use bessemer_wire::{ApiError, deployment, source_access, ssh_key};
+use bessemer_wire::{ApiError, deployment, source_access};
 
 use super::config_drive;
 use super::pipeline::Purpose;
@@ -56,7 +56,6 @@ impl Api {
         let checks_drive = !requester.expects_ironic && !matches!(purpose, Purpose::Adopt(_));
         if let Some(drive) = given.config_drive.as_mut().filter(|_| checks_drive) {
             config_drive::check(drive).await.map_err(|it| it.under("deployment.config_drive"))?;
-            ssh_key::share_with_bootc(&mut given);
         }
         Ok(Resolved { warning, ..self.resolve_image(requester, given).await? })
     }

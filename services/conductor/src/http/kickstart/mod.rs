@@ -73,7 +73,7 @@ pub(crate) fn installer(
     node: NodeId,
     base: &str,
 ) -> Result<KernelAndRamdisk, KickstartError> {
-    let KernelAndRamdisk { kernel, ramdisk, arguments } = installation.boot.clone();
+    let KernelAndRamdisk { kernel, ramdisk, arguments } = installation.installer();
     let mut own = match &installation.stage2 {
         // Anaconda takes only a directory.
         Some(stage2) if !stage2.ends_with('/') => format!("inst.stage2={base}/v1/stage2/{node}/"),
