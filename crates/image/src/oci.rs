@@ -275,6 +275,16 @@ impl Descriptor {
     }
 }
 
+/// Whether a container's configuration has one of the labels without which bootc refuses it.
+#[must_use]
+pub fn is_bootable(configuration: &serde_json::Value) -> bool {
+    let labels = &configuration["config"]["Labels"];
+    ["containers.bootc", "ostree.bootable"].iter().any(|label| labels[label].is_string())
+}
+
+/// The cause of the refusal of a container that [`is_bootable`] rejects.
+pub const NOT_BOOTABLE: &str = "it has no label containers.bootc";
+
 /// Converts an architecture to its OCI name. Nodes and some indices use Linux's names.
 #[must_use]
 pub fn go_name(architecture: &str) -> &str {

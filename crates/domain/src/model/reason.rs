@@ -244,6 +244,9 @@ reasons! {
     /// The source changed while it was read.
     ImageSourceChanged = "IMAGE_SOURCE_CHANGED",
         "Prepare the image again.";
+    /// The container lacks the label or the program of bootc. The disk is unchanged.
+    ContainerNotBootable = "CONTAINER_NOT_BOOTABLE",
+        "Build the container from a bootc base image.";
     /// The server or the cache's configuration does not allow the source.
     ImageSourceRefused = "IMAGE_SOURCE_REFUSED",
         "Check the URL, the credentials and `file_roots`.";

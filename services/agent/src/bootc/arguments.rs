@@ -86,6 +86,8 @@ impl Install<'_> {
             "--pull=never",
             "--privileged",
             "--pid=host",
+            // Before bootc 1.15.1, opening a LUKS volume hangs without it.
+            "--ipc=host",
             "--network=host",
             "--name",
             name,
@@ -182,6 +184,17 @@ mod tests {
             --root-ssh-authorized-keys=/run/bessemer-authorized-keys /dev/loop1";
         let command = command(options, "host/os:9", r#"{"root-fs-type":"btrfs"}"#);
         assert!(command.ends_with(expected), "{command}");
+        let required = [
+            "--privileged",
+            "--pid=host",
+            "--ipc=host",
+            "--security-opt=label=type:unconfined_t",
+            "--volume=/dev:/dev",
+            "--volume=/var/lib/containers:/var/lib/containers",
+        ];
+        for option in required {
+            assert!(command.split(' ').take_while(|it| *it != "image").any(|it| it == option));
+        }
     }
 
     #[test]

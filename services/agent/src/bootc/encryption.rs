@@ -1,20 +1,15 @@
 //! Checks that `bootc_tpm2_luks` can work. bootc itself finds out only after it has wiped the disk.
-//!
-//! The container cannot be run for this, because it is unpacked on that disk. Its layers are read as a stream.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
-use bessemer_image::format::{Content, probe};
 use bessemer_proto::v1::ContainerBlob;
-use bytes::{Buf, Bytes};
-use tokio::runtime::Handle;
 
-use crate::image::BlobReader;
+use super::layers::{self, Layer, normalized};
 use crate::machine::Machine;
-use crate::task::{Meter, TaskError, blocking};
+use crate::task::{Meter, TaskError};
 
 const TPM: &str = "/dev/tpmrm0";
 
@@ -47,18 +42,8 @@ pub(super) async fn check(
     meter.set_message("checking that the container supports tpm2-luks");
     let mut contents = Contents::default();
     for layer in layers {
-        let reader = BlobReader::new(machine.transport(), layer, meter)?;
-        let mut stream =
-            Stream { reader, runtime: Handle::current(), rest: Bytes::new(), error: None };
-        let digest = layer.digest.clone();
-        contents = blocking(move || match (contents.add_layer(&mut stream), stream.error) {
-            (Ok(()), _) => Ok(contents),
-            (Err(_), Some(error)) => Err(error),
-            (Err(error), None) => Err(TaskError::ContainerFailed {
-                message: format!("layer {digest} cannot be read: {error}"),
-            }),
-        })
-        .await?;
+        let add = move |layer: &mut Layer<'_>| contents.add_layer(layer).map(|()| contents);
+        contents = layers::read(machine, layer, meter, add).await?;
     }
     contents.obstacle(std::env::consts::ARCH).map_or(Ok(()), |reason| Err(refuse(reason)))
 }
@@ -76,13 +61,8 @@ struct Contents {
 }
 
 impl Contents {
-    fn add_layer(&mut self, layer: impl Read + Send) -> io::Result<()> {
-        let mut layer = BufReader::new(layer);
-        let unpacked = match probe(layer.fill_buf()?) {
-            Content::Compressed(compression) => compression.decompress(layer)?,
-            _ => Box::new(layer),
-        };
-        for entry in tar::Archive::new(unpacked).entries()? {
+    fn add_layer(&mut self, layer: impl Read) -> io::Result<()> {
+        for entry in tar::Archive::new(layer).entries()? {
             let mut entry = entry?;
             let path = normalized(&entry.path_bytes());
             let (directory, name) = path.rsplit_once('/').unwrap_or(("", &path));
@@ -162,32 +142,6 @@ fn install_table(text: &str) -> Option<toml::Value> {
         return None;
     }
     text.parse::<toml::Table>().ok()?.remove("install").filter(toml::Value::is_table)
-}
-
-fn normalized(path: &[u8]) -> String {
-    String::from_utf8_lossy(path).trim_start_matches("./").trim_matches('/').to_owned()
-}
-
-/// A blob for a blocking reader.
-struct Stream {
-    reader: BlobReader,
-    runtime: Handle,
-    rest: Bytes,
-    error: Option<TaskError>,
-}
-
-impl Read for Stream {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.rest.is_empty() {
-            match self.runtime.block_on(self.reader.next()) {
-                Ok(piece) => self.rest = piece.unwrap_or_default(),
-                Err(error) => return Err(io::Error::other(self.error.insert(error).to_string())),
-            }
-        }
-        let length = buffer.len().min(self.rest.len());
-        self.rest.copy_to_slice(&mut buffer[..length]);
-        Ok(length)
-    }
 }
 
 #[cfg(test)]

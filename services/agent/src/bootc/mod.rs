@@ -4,8 +4,10 @@
 //! machine. A repeated task starts from the beginning.
 
 mod arguments;
+mod bootable;
 mod encryption;
 mod grow;
+mod layers;
 mod podman;
 mod scratch;
 
@@ -19,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::boot_loader;
 use crate::disk::OpenDisk;
+use crate::erase::erase_metadata_of;
 use crate::image::BlobReader;
 use crate::machine::Machine;
 use crate::task::{Meter, TaskError, blocking};
@@ -45,11 +48,7 @@ pub(crate) async fn install(
     };
     // This also fails for a ramdisk without podman, before the disk is changed.
     installer.podman.remove().await?;
-    if task.options.as_ref().is_some_and(|options| options.tpm2_luks) {
-        stop.run_until_cancelled(encryption::check(machine, &task.blobs, meter))
-            .await
-            .ok_or(TaskError::Cancelled)??;
-    }
+    stop.run_until_cancelled(check(machine, task, meter)).await.ok_or(TaskError::Cancelled)??;
     if !machine.is_simulated() {
         scratch::check(&OpenDisk::open_read_only(&root.path)?, blob_bytes(task))?;
     }
@@ -79,6 +78,19 @@ pub(crate) async fn install(
     })
 }
 
+/// Finds what would fail the installation after the disk is wiped.
+async fn check(
+    machine: &Machine,
+    task: &BootcInstallTask,
+    meter: &Arc<Meter>,
+) -> Result<(), TaskError> {
+    bootable::check(machine, &task.blobs, meter).await?;
+    if task.options.as_ref().is_some_and(|options| options.tpm2_luks) {
+        encryption::check(machine, &task.blobs, meter).await?;
+    }
+    Ok(())
+}
+
 fn blob_bytes(task: &BootcInstallTask) -> u64 {
     task.blobs.iter().map(|blob| blob.size_bytes).sum()
 }
@@ -104,7 +116,7 @@ impl Installer<'_> {
         let released = blocking(move || scratch::release(&path)).await;
         if installed.is_err() {
             // A half installed system must not boot.
-            blocking(move || scratch::wipe_tables(&OpenDisk::open(&disk)?)).await.ok();
+            blocking(move || erase_metadata_of(&disk)).await.ok();
             return installed;
         }
         released?;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::disk::OpenDisk;
+use crate::erase::erase_metadata_of;
 use crate::program::{output_of, run_checked};
 use crate::task::TaskError;
 
@@ -28,6 +29,13 @@ const BLOB_COPIES: u64 = 3;
 /// bootc's EFI system partition and a small root file system.
 const HEAD_BYTES_MIN: u64 = 768 * MIB;
 
+/// The offsets of bootc's `/boot` and root partitions, by architecture and the size of the EFI
+/// system partition, are up to 3 MiB after these.
+const PARTITION_STARTS_MIB: [u64; 3] = [513, 1023, 1535];
+
+/// Covers those 3 MiB and the farthest signature, which is LUKS2's second header.
+const SIGNATURE_BYTES: u64 = 8 * MIB;
+
 /// The disk, divided and with the scratch space mounted.
 #[derive(Debug)]
 pub(super) struct Scratch {
@@ -36,12 +44,12 @@ pub(super) struct Scratch {
 }
 
 impl Scratch {
-    /// Wipes the disk's partition tables and divides it, for a container whose blobs have `blob_bytes`.
+    /// Wipes the disk and divides it, for a container whose blobs have `blob_bytes`.
     pub(super) fn create(path: &Path, blob_bytes: u64) -> Result<Self, TaskError> {
         release(path)?;
+        let boundary = check(&OpenDisk::open_read_only(path)?, blob_bytes)?;
+        wipe(path, boundary)?;
         let disk = OpenDisk::open(path)?;
-        let boundary = check(&disk, blob_bytes)?;
-        wipe_tables(&disk)?;
         let divide = || -> io::Result<PathBuf> {
             let tail = attach(&disk, boundary..disk.size_bytes(), false)?;
             // No journal: the space is useless after a crash anyway.
@@ -128,14 +136,17 @@ pub(super) fn attach(
     Ok(String::from_utf8_lossy(&output_of(&mut command, 4096)?).trim().into())
 }
 
-/// Zeroes both ends of the disk, where partition tables are.
-pub(super) fn wipe_tables(disk: &OpenDisk) -> Result<(), TaskError> {
-    for start in [0, disk.size_bytes() - MIB] {
-        disk.zero(start, MIB)?;
+/// Erases the old system's signatures, and then its partition table. bootc erases only those that a
+/// table lists, and does not force `mkfs.btrfs`, which refuses any signature. An earlier attempt
+/// may have removed the table, so the places of bootc's own partitions are erased in any case.
+fn wipe(path: &Path, boundary: u64) -> Result<(), TaskError> {
+    erase_metadata_of(path)?;
+    let disk = OpenDisk::open(path)?;
+    let starts = PARTITION_STARTS_MIB.map(|it| it * MIB).into_iter();
+    for start in starts.chain([boundary - SIGNATURE_BYTES]).filter(|it| *it < boundary) {
+        disk.zero(start, SIGNATURE_BYTES)?;
     }
-    disk.flush()?;
-    disk.reread_partition_table();
-    Ok(())
+    Ok(disk.flush()?)
 }
 
 fn failed(action: &str, disk: &Path, error: &io::Error) -> TaskError {
@@ -153,6 +164,21 @@ mod tests {
         assert_eq!(boundary(20 * GIB, 2 * GIB), Ok(10 * GIB));
         assert_eq!(boundary(480 * GIB, 2 * GIB), Ok(416 * GIB));
         assert_eq!(boundary(480 * GIB, 30 * GIB), Ok(300 * GIB));
+    }
+
+    #[test]
+    fn wipe_erases_a_signature_that_no_table_lists() {
+        use std::os::unix::fs::FileExt;
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(4 * GIB).unwrap();
+        let superblocks = [513, 514, 1024, 1026, 1536].map(|start| start * MIB + 0x1_0040);
+        superblocks.iter().for_each(|at| file.as_file().write_all_at(b"_BHRfS_M", *at).unwrap());
+        wipe(file.path(), 2 * GIB).unwrap();
+        for at in superblocks {
+            let mut magic = [1; 8];
+            file.as_file().read_exact_at(&mut magic, at).unwrap();
+            assert_eq!(magic, [0; 8], "at {at}");
+        }
     }
 
     #[test]

@@ -120,6 +120,8 @@ pub(crate) enum TaskError {
         "disk {disk} of {disk_mib} MiB is too small: the container needs more than {needed_mib} MiB"
     )]
     DiskTooSmall { disk: String, disk_mib: u64, needed_mib: u64 },
+    #[error("the container cannot install itself, and the disk was not changed: {reason}")]
+    NotBootable { reason: &'static str },
     #[error("bootc_tpm2_luks cannot be used, and the disk was not changed: {reason}")]
     NoEncryption { reason: String },
     /// A defect of the agent.
@@ -172,6 +174,7 @@ impl TaskError {
             Self::Inject { .. } => Reason::FileNotWritten,
             Self::Rescue { .. } => Reason::RescueFailed,
             Self::NoPodman { .. } => Reason::NoPodman,
+            Self::NotBootable { .. } => Reason::ContainerNotBootable,
             Self::ContainerFailed { .. } => Reason::ContainerFailed,
             Self::DiskTooSmall { .. } => Reason::DiskTooSmall,
             Self::Internal { .. } => Reason::Internal,

@@ -6,7 +6,7 @@ use bessemer_domain::Reason;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{Deployment, StepResult};
 use bessemer_domain::queries::readiness::image::architecture;
-use bessemer_image::oci::{MAX_DOCUMENT_BYTES, go_name};
+use bessemer_image::oci::{MAX_DOCUMENT_BYTES, NOT_BOOTABLE, go_name, is_bootable};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{
@@ -61,8 +61,8 @@ pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Fail
     Ok(StepResult::Pinned(container))
 }
 
-/// Checks that the container has an image for the request's architecture. Without an index, only
-/// the image's configuration names that.
+/// Checks that the container has a bootable image for the request's architecture. Without an index,
+/// only the image's configuration names that.
 async fn check_image(
     context: &Context,
     job: &Job,
@@ -81,7 +81,7 @@ async fn check_image(
     };
     // The caches' URLs may be reachable only from the machines' network.
     let Ok(Some(content)) = tokio::time::timeout(READ_TIMEOUT, read).await else {
-        let cause = "the conductor cannot read the container's architecture from an image cache";
+        let cause = "the conductor cannot read the container's configuration from an image cache";
         return read_back::not_verified(context, job, cause).await;
     };
     let configuration: serde_json::Value = serde_json::from_slice(&content).unwrap_or_default();
@@ -90,6 +90,10 @@ async fn check_image(
         Some(own) if go_name(own) != go_name(wanted) => Err(Failure::new(
             Reason::ImageSourceRefused,
             format!("the container is for {own:.20}, and the node is {wanted}"),
+        )),
+        _ if configuration.is_object() && !is_bootable(&configuration) => Err(Failure::new(
+            Reason::ContainerNotBootable,
+            format!("the container cannot install itself: {NOT_BOOTABLE}"),
         )),
         _ => Ok(()),
     }

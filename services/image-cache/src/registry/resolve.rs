@@ -60,9 +60,7 @@ pub(crate) async fn is_bootable_container(
     let [configuration, _only_layer] = blobs[..] else { return Ok(true) };
     let url = origins.registry_url(reference, "blobs", &Version::Digest(configuration).to_string());
     let content = fetch_small(origins, &url, MAX_DOCUMENT_BYTES as u64, None).await?;
-    let configuration: serde_json::Value = serde_json::from_slice(&content).unwrap_or_default();
-    let labels = &configuration["config"]["Labels"];
-    Ok(["containers.bootc", "ostree.bootable"].iter().any(|label| labels[label].is_string()))
+    Ok(bessemer_image::oci::is_bootable(&serde_json::from_slice(&content).unwrap_or_default()))
 }
 
 /// A manifest or an index as the registry sent it.

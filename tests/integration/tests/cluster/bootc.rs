@@ -75,6 +75,10 @@ impl Fixture {
 
     /// Pushes a container whose `bootc` is this script, and returns its digest.
     fn put(&self, tag: &str, script: &str) -> String {
+        self.put_with(tag, Some(script), "containers.bootc=1")
+    }
+
+    fn put_with(&self, tag: &str, script: Option<&str>, label: &str) -> String {
         let root = self.home.join("root");
         std::fs::create_dir_all(root.join("bin")).unwrap();
         std::fs::copy("/bin/busybox", root.join("bin/busybox")).expect(PODMAN);
@@ -84,8 +88,11 @@ impl Fixture {
             std::os::unix::fs::symlink("busybox", &link).unwrap();
         }
         let bootc = root.join("bin/bootc");
-        std::fs::write(&bootc, script).unwrap();
+        std::fs::write(&bootc, script.unwrap_or_default()).unwrap();
         run(Command::new("chmod").arg("755").arg(&bootc), "apt-get install coreutils");
+        if script.is_none() {
+            std::fs::remove_file(&bootc).unwrap();
+        }
         // An MBR with one partition, from 1 MiB to 129 MiB.
         let table = self.home.join("table");
         std::fs::File::create(&table).unwrap().set_len(DISK_BYTES).unwrap();
@@ -106,7 +113,7 @@ impl Fixture {
         self.podman(&[
             "import",
             "-q",
-            "--change=LABEL containers.bootc=1",
+            &format!("--change=LABEL {label}"),
             &archive.display().to_string(),
             &image,
         ]);
@@ -282,6 +289,38 @@ async fn container_of_another_architecture_fails_before_the_machine_is_touched()
     assert!(error.contains("and the node is s390x"), "{error}");
     let deployment = cluster.node(NAME).await.unwrap().status.unwrap().deployment.unwrap();
     assert_eq!(deployment.container, None, "the first step has not completed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn container_that_cannot_install_leaves_the_system_and_its_keys() {
+    const KEY: &str =
+        "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAABAgMEBQYHCAkKCwwNDg8QERITFBUWFxgZGhscHR4f me";
+    let fixture = Fixture::open().await;
+    fixture.put("latest", &STAND_IN.replace("WORD", "one"));
+    fixture.put_with("unlabelled", Some(STAND_IN), "purpose=application");
+    fixture.put_with("empty", None, "containers.bootc=1");
+    let (cluster, node) = fixture.cluster(fixture.environment()).await;
+    set_pull_secret(&cluster, NAME).await;
+    std::fs::write(cluster.home().join("key.pub"), KEY).unwrap();
+    let node_command = |verb: &str, words: &[&str]| {
+        let mut command = cluster.command(&[1], &[&["node", verb, NAME], words].concat()).unwrap();
+        command.current_dir(cluster.home()).output().unwrap()
+    };
+    let image = |tag: &str| format!("--image=oci://{}/ship/os:{tag}", fixture.registry.host);
+
+    // Only the node names the interface.
+    assert!(node_command("set", &["--deploy-interface=bootc"]).status.success());
+    let deployed = node_command("deploy", &[&image("latest"), "--ssh-key=key.pub", "--wait"]);
+    assert!(deployed.status.success(), "{deployed:?}");
+    let before = installed(&cluster, &node);
+    assert!(before.starts_with("one ") && before.contains(KEY), "{before}");
+
+    for (tag, cause) in [("unlabelled", "no label containers.bootc"), ("empty", "no program bootc")]
+    {
+        let rebuilt = node_command("rebuild", &[&image(tag), "--wait"]);
+        assert!(String::from_utf8_lossy(&rebuilt.stderr).contains(cause), "{rebuilt:?}");
+        assert_eq!(installed(&cluster, &node), before);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
