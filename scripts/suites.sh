@@ -106,7 +106,7 @@ suite site-growth full-13 programs "hosts with systemd: growth, maintenance and 
 suite site-recovery full-14 programs "hosts with systemd: loss, upgrade and restore of a site" "tests/site/run loss upgrade disaster returning-hosts"
 
 # Containers.
-suite helm full-15 programs "the Helm chart on a Kubernetes control plane" tests/helm/run
+suite helm full-15 programs "the Helm chart on three Kubernetes nodes, and its upgrade; needs cgroup v1" tests/helm/run
 suite compose full-15 programs "the cluster in containers, with faults; needs Docker" "deploy/compose/build --debug && tests/compose/run"
 
 suite quick part nothing "the part of \`rust\` that needs no cluster and no other program" "scripts/rust-tests quick"
@@ -119,6 +119,7 @@ suite raid part programs "virtual machine: software RAID and erasure" "tests/e2e
 suite ephemeral part programs "virtual machine: a system in memory" "tests/e2e-vm/run ephemeral"
 suite bootc part programs "virtual machine: a bootable container" "tests/e2e-vm/run bootc"
 suite old-raid part programs "virtual machine: a tenant's software RAID" "tests/used-servers/run foreign-arrays"
+suite windows part programs "virtual machines: the partition layouts of Windows" "tests/e2e-vm/run windows"
 suite site part programs "hosts with systemd: growth, loss, upgrade and restore of a site" tests/site/run
 
 list_suites() {

@@ -60,6 +60,28 @@ pub(crate) async fn build_live_system(directory: &Path) -> anyhow::Result<()> {
     run(command).await.map(drop)
 }
 
+/// Builds the Windows layouts in `directory`, from the files that [`build_image`] has left there.
+pub(crate) async fn build_windows_images(directory: &Path) -> anyhow::Result<()> {
+    let mut command = script("tests/e2e-vm/os/build-windows");
+    command.arg(directory);
+    run(command).await.map(drop)
+}
+
+/// Gives an empty disk the partitions of a bootc system with a Btrfs root.
+pub(crate) async fn build_used_disk(disk: &Path) -> anyhow::Result<()> {
+    let mut command = script("tests/e2e-vm/container/build-used-disk");
+    command.arg(disk);
+    run(command).await.map(drop)
+}
+
+/// Builds a container below `home` that has neither bootc nor its label.
+pub(crate) async fn build_ordinary_container(home: &Path) -> anyhow::Result<PathBuf> {
+    let directory = home.join("ordinary-container");
+    let mut command = script("tests/e2e-vm/container/build");
+    command.arg(&directory).arg("--cache").arg(cache()).arg("--ordinary");
+    run(command).await.map(|_| directory)
+}
+
 /// Builds the test container below `home`, or copies the one that the arguments name there.
 pub(crate) async fn container_directory(
     home: &Path,
@@ -110,7 +132,8 @@ fn cache() -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join("debian-packages")
 }
 
-async fn run(mut command: Command) -> anyhow::Result<String> {
+/// Runs a program, which must succeed, and returns its standard output.
+pub(crate) async fn run(mut command: Command) -> anyhow::Result<String> {
     let output = command.output().await.with_context(|| format!("cannot start {command:?}"))?;
     let said = String::from_utf8_lossy(&output.stderr);
     anyhow::ensure!(output.status.success(), "{command:?} failed: {said}");

@@ -9,6 +9,7 @@ mod ipxe;
 mod no_dhcp;
 mod raid;
 mod takeover;
+mod windows;
 
 use std::time::Duration;
 
@@ -41,8 +42,12 @@ pub(crate) enum Scenario {
     Bios,
     /// A kernel and an initramfs boot from an ISO that a conductor builds, with a config drive in the second slot.
     Ephemeral,
-    /// A container from a registry installs itself on a machine with 2 GiB of memory.
+    /// A container from a registry installs itself on a used disk, with 2 GiB of memory. A rebuild
+    /// with an ordinary container leaves the disk unchanged.
     Bootc,
+    /// The two partition layouts of Windows boot with stand-in loaders: a VHDX by UEFI, and a VHD
+    /// by BIOS from a 3 TB disk.
+    Windows,
 }
 
 impl Scenario {
@@ -56,6 +61,7 @@ impl Scenario {
         Self::Bios,
         Self::Ephemeral,
         Self::Bootc,
+        Self::Windows,
     ];
 
     pub(crate) async fn run(self, site: &mut Site, arguments: &Arguments) -> anyhow::Result<()> {
@@ -69,6 +75,7 @@ impl Scenario {
             Self::Bios => bios::run(site).await,
             Self::Ephemeral => ephemeral::run(site).await,
             Self::Bootc => bootc::run(site, &arguments.container).await,
+            Self::Windows => windows::run(site).await,
         }
     }
 }
