@@ -119,10 +119,6 @@ mod tests {
             }),
             ..live()
         };
-        let hint = |name: &str, value: &str| v1::DeploymentSpec {
-            root_device: [(name.to_owned(), value.to_owned())].into(),
-            ..tree()
-        };
         let cases = [
             (v1::DeploymentSpec::default(), "image.source"),
             (image(|it| it.source = "oci://a/b".into()), "image.source"),
@@ -136,8 +132,6 @@ mod tests {
             (options("file:///a", ""), "anaconda.stage2"),
             (options("http://a", "ftp://a/site.ks"), "anaconda.ks_template"),
             (options("http://a", &"#".repeat(70_000)), "anaconda.ks_template"),
-            (hint("serial", "a"), "root_device.serial"),
-            (hint("name", "s!= /dev/sda"), "root_device.name"),
             (v1::DeploymentSpec { boot_iso: "http://a/b".into(), ..tree() }, "boot_iso"),
         ];
         for (spec, field) in cases {

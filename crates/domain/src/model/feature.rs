@@ -142,6 +142,9 @@ impl FeatureLevel {
     /// From this level, conductors derive the installer's kernel and root's keys from a request.
     pub const STORES_REQUESTS: Self = Self(8);
 
+    /// From this level, an installer gets its disk from the disk plan.
+    pub const PLANS_INSTALLATIONS: Self = Self(8);
+
     /// From this level, a system that does not report its boot stays on.
     pub(crate) const KEEPS_SILENT_SYSTEMS: Self = Self(8);
 

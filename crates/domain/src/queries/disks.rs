@@ -2,9 +2,10 @@
 
 use std::borrow::Cow;
 
-pub use super::unsurveyed::{
-    PythonAgentRoot, for_python_agent, installer_hints, python_agent_root,
+pub use super::installer_disk::{
+    Bay, InstallerDisk, check_installer_disk, check_installer_request, installer_disk,
 };
+pub use super::unsurveyed::{PythonAgentRoot, for_python_agent, python_agent_root};
 use crate::machine::State;
 use crate::machine::rules::expectation::plans_of;
 use crate::model::disks::{Hints, selected};

@@ -5,6 +5,7 @@ pub mod comparison;
 pub mod disks;
 pub mod effects;
 pub mod inspection;
+mod installer_disk;
 pub mod lookup;
 pub mod network;
 pub mod preview;

@@ -1,11 +1,11 @@
-//! The root disk for writers that report no disks before they write: ironic-python-agent and
-//! Anaconda. They get the id of the disk that the record suggests, and so verify it on the machine.
+//! The root disk for ironic-python-agent, which reports no disks before it writes. It gets the id
+//! of the disk that the record suggests, and so verifies it on the machine.
 
 use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::disks::{last_survey, root_request, rules, work};
+use super::disks::{last_survey, rules, work};
 use crate::machine::State;
 use crate::model::disks::{Hints, has_operator, selected};
 use crate::model::node::{Disk, DiskHints, Node};
@@ -141,21 +141,6 @@ pub fn for_python_agent(state: &State, node: &Node) -> Node {
         entries.extend(ids);
     }
     bound
-}
-
-/// The hints for a kickstart. A kernel name gives way to the position or the WWN of the system's
-/// disk.
-#[must_use]
-pub fn installer_hints(state: &State, node: &Node) -> Hints {
-    let request = root_request(state, node);
-    let listing = last_survey(state, node).plain_disks();
-    let is_meant = |it: &&Disk| {
-        request.hints.contains_key("name") && missing(std::slice::from_ref(it), &listing).is_empty()
-    };
-    let disk = request.kept().and_then(Home::disk).filter(is_meant);
-    let ids = disk.into_iter().flat_map(|it| [("by_path", &it.by_path), ("wwn", &it.wwn)]);
-    let mut ids = ids.filter(|it| !it.1.is_empty()).map(|it| (it.0.to_owned(), it.1.clone()));
-    ids.next().map_or_else(|| request.hints.clone(), |id| [id].into())
 }
 
 /// The root volume, if the request has no hints and no system's disk comes first.

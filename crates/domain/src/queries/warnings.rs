@@ -2,8 +2,10 @@
 
 use uuid::Uuid;
 
+use super::installer_disk::has_id;
 use crate::machine::rules::cleaning::{interface_of, is_cleaned};
 use crate::machine::{CommandBody, ProvisionVerb, State};
+use crate::model::disks::selected;
 use crate::model::ids::PlanId;
 use crate::model::node::{
     DeployInterface, DeploymentSpec, Node, StaticNetwork, Step, drive_network_problem,
@@ -76,6 +78,18 @@ pub fn of_network(spec: &DeploymentSpec, nodes: &[&Node]) -> Option<String> {
     (spec.image.is_some() && !has_file && nodes.iter().any(is_static)).then(|| {
         "a node's network_data is only for the deploy ramdisk, and this deployment has none; \
          unless the image or DHCP configures the network, add network_data.json to the config drive"
+            .to_owned()
+    })
+}
+
+/// The warning for a rebuild by an installer whose hints have the id of no known disk.
+#[must_use]
+pub fn of_installer_disk(state: &State, node: &Node, spec: &DeploymentSpec) -> Option<String> {
+    let known = state.known_disks(node);
+    let is_new = has_id(&spec.root_device) && selected(&spec.root_device, &known).is_empty();
+    (spec.installation.is_some() && node.deployment.is_some() && !known.is_empty() && is_new).then(|| {
+        "root_device matches no known disk, and is taken for a new one; if the machine lacks it, \
+         the system is stopped and the deployment fails"
             .to_owned()
     })
 }

@@ -66,7 +66,7 @@ fn kickstart_failure_does_not_power_off() {
 }
 
 #[test]
-fn installer_requires_root_device_with_several_disks() {
+fn older_levels_require_root_device_with_several_disks() {
     let mut world = World::with_ipmi();
     let mut disks = inventory(100 << 30).disks;
     disks.push(bessemer_domain::model::node::Disk {

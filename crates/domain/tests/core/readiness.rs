@@ -2,13 +2,13 @@
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::model::ids::PortId;
-use bessemer_domain::model::node::{DeploymentSpec, FieldChange};
+use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, FieldChange};
 use bessemer_domain::model::port::PortSpec;
 use bessemer_domain::queries::readiness::{Ramdisks, check_agent, check_deployment, check_disks};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::world::{World, anaconda, deployment};
+use crate::world::{World, deployment};
 
 const NONE: Ramdisks = Ramdisks {
     iso: false,
@@ -134,13 +134,14 @@ fn hints_that_cannot_be_parsed_are_reported_by_field() {
 }
 
 #[test]
-fn installer_needs_hints_where_a_disk_is_protected() {
+fn playbook_needs_hints_where_a_disk_is_protected() {
+    let ansible = DeploymentSpec { deploy_interface: DeployInterface::Ansible, ..deployment() };
     let mut world = World::new();
     world.set_property("skip_block_devices", json!([{"serial": "DATA"}]));
-    let problem = check_deployment(world.node(), Some(&anaconda())).unwrap_err();
+    let problem = check_deployment(world.node(), Some(&ansible)).unwrap_err();
     assert_eq!(problem.reason.as_str(), "PROTECTED_DISK_AT_RISK");
     world.set_property("root_device", json!({"serial": "SYSTEM"}));
-    check_deployment(world.node(), Some(&anaconda())).unwrap();
+    check_deployment(world.node(), Some(&ansible)).unwrap();
 }
 
 #[test]

@@ -11,7 +11,7 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::order::ImageRequest;
 use bessemer_domain::queries::access::{View, check_granted};
-use bessemer_domain::queries::readiness;
+use bessemer_domain::queries::{disks, readiness};
 use bessemer_domain::{Invalid, Reason, State};
 use bessemer_hardware::HardwareError;
 use bessemer_proto::v1;
@@ -180,7 +180,8 @@ impl Api {
 /// Whether the ledger would accept the deployment, were the node available.
 fn check_accepted(state: &State, node: &Node, spec: &DeploymentSpec) -> Result<(), Obstacle> {
     let checked = state.with_hints(node, spec).and_then(|it| node.check_deployment(&it));
-    checked.map_err(|invalid| invalid.under("deployment").into())
+    checked.map_err(|invalid| Obstacle::from(invalid.under("deployment")))?;
+    disks::check_installer_request(state, node, spec).map_err(Obstacle::Problem)
 }
 
 /// The node's own boot settings, disk policy and root device hints, unless a given deployment has

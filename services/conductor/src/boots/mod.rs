@@ -4,6 +4,7 @@
 mod contacts;
 mod downloads;
 mod evidence;
+mod installers;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash};
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 use self::contacts::RemoteBoot;
 pub(crate) use self::downloads::{Served, observe_downloads};
 pub(crate) use self::evidence::{Evidence, Route, is_self_test};
+pub(crate) use self::installers::Heard;
 use crate::cluster::Members;
 
 /// Firmware may restart twice to apply settings. Beyond that, a repeated sign is a boot loop, or a
@@ -95,6 +97,7 @@ impl Boot {
 pub(crate) struct Boots {
     by_node: Arc<Mutex<HashMap<NodeId, Boot>>>,
     remote: Arc<Mutex<HashMap<NodeId, RemoteBoot>>>,
+    installers: Arc<Mutex<HashMap<NodeId, Heard>>>,
     members: Option<Arc<Members>>,
     /// The URL at which agents reach this conductor.
     pub(crate) conductor_address: String,

@@ -108,6 +108,12 @@ pub(crate) fn report_urls(
     secrets: &UrlSecrets,
     own: Option<&str>,
 ) -> Vec<String> {
+    let bases = conductor_urls(replica, node, own);
+    bases.iter().filter_map(|base| url(base, node, secrets)).collect()
+}
+
+/// The base URL `own`, and those of other conductors of the node's group.
+pub(crate) fn conductor_urls(replica: &Replica, node: &Node, own: Option<&str>) -> Vec<String> {
     replica.look(|state| {
         let mut others: Vec<_> = state
             .conductors()
@@ -118,11 +124,7 @@ pub(crate) fn report_urls(
             .iter()
             .filter_map(|it| state.http_url(&it.id))
             .filter(|url| url.starts_with("http://") && Some(*url) != own);
-        own.into_iter()
-            .chain(others)
-            .take(URLS_MAX)
-            .filter_map(|base| url(base, node, secrets))
-            .collect()
+        own.into_iter().chain(others).take(URLS_MAX).map(str::to_owned).collect()
     })
 }
 

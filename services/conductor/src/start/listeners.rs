@@ -29,8 +29,10 @@ use crate::boots::{Boots, observe_downloads};
 use crate::cluster::{Cluster, Directory};
 use crate::config::{Config, HttpConfig, HttpsConfig};
 use crate::http::boot_media::BootMedia;
+use crate::http::config_drives;
+use crate::http::kickstart::KickstartServer;
 use crate::http::network_boot::{self, DeployRamdisk};
-use crate::http::{boot_media, boot_report, config_drives, kickstart};
+use crate::http::{boot_media, boot_report};
 use crate::logs::Logs;
 use crate::metrics::Metrics;
 use bessemer_proto::v1::python_agent_relay_service_server::PythonAgentRelayServiceServer;
@@ -48,6 +50,7 @@ pub(super) struct Handlers {
     pub(super) consoles: Consoles,
     pub(super) logs: Logs,
     pub(super) boots: Boots,
+    pub(super) agent_silence: std::time::Duration,
     pub(super) bmc_requests: BmcRequests,
     pub(super) metrics: Metrics,
 }
@@ -239,12 +242,19 @@ async fn listen_by_https(config: &HttpsConfig) -> Result<(Listener, String), Sta
 }
 
 fn file_routes(files: &Files, handlers: &Handlers, transport: &Transport) -> Router {
-    let Handlers { cluster, directory, boot_media, .. } = handlers;
+    let Handlers { cluster, directory, boot_media, boots, .. } = handlers;
+    let kickstarts = KickstartServer::new(
+        cluster.clone(),
+        directory.clone(),
+        boots.clone(),
+        &files.url,
+        handlers.agent_silence,
+    );
     config_drives::router(directory.clone(), files.url.clone())
         .merge(boot_report::router(cluster.clone(), directory.clone()))
         .merge(network_boot::router(directory.clone(), files.url.clone(), files.ramdisk.clone()))
         .merge(boot_media::router(directory.clone(), Arc::clone(boot_media), transport))
-        .merge(kickstart::router(cluster.clone(), directory.clone(), files.url.clone()))
+        .merge(kickstarts.router())
         .layer(axum::middleware::from_fn_with_state(handlers.boots.clone(), observe_downloads))
 }
 

@@ -312,6 +312,7 @@ fn assemble(
     handle.tasks.spawn(consoles.clone().end_with(handle.stop.clone()));
 
     let sessions = Sessions::new(cluster.clone(), logs.clone());
+    let agent_silence = config.agent.silence();
     let settings = steps::Settings {
         limits: config.agent,
         fast_track: config.fast_track,
@@ -369,6 +370,7 @@ fn assemble(
         consoles,
         logs,
         boots,
+        agent_silence,
         bmc_requests: BmcRequests {
             observed: ObservedNodes::new(gate.clone(), rejected_logins),
             gate,

@@ -10,6 +10,8 @@ use bessemer_domain::model::node::{
     Deployment, InstallSource, Installation, InstallerReport, InstallerStatus,
     KS_TEMPLATE_BYTES_MAX, KsTemplate, PowerState, StepResult, names_image_file,
 };
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::queries::disks::installer_disk;
 use bessemer_process::{Cut, Process};
 use bessemer_proto::v1::Progress;
 use bessemer_runtime::chain;
@@ -19,9 +21,9 @@ use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
 use super::boot_agent::boot;
-use super::context::{Context, bmc, deployment_of, node_of};
+use super::context::{Context, bmc, deployment_of, node_of, observe, read};
 use super::job::{AttemptError, Failure, Job};
-use super::{boot_wait, cached_file, deadline, live_image, read_back};
+use super::{boot_wait, cached_file, deadline, installer_watch, live_image, read_back};
 use crate::http::{kickstart, origin};
 
 /// Timeout for downloading a template.
@@ -33,7 +35,7 @@ const VALIDATE_LIMIT: Duration = Duration::from_secs(60);
 /// Poll interval while waiting for the installer to power the machine off.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Fetches and test-renders the template before the machine is touched.
+/// Chooses the disk, and fetches and test-renders the template, before the machine is touched.
 pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let Some(base) = &context.settings.http_url else {
         return Err(super::ramdisk::not_served(context, "kickstarts to installers"));
@@ -41,6 +43,9 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
     let node = node_of(context, job)?;
     let installation = installation_of(deployment_of(context, job)?)?;
     let mut template = template(context, job, &installation).await?;
+    let target = read(context, job, |state, node| installer_disk(state, node, &template))??;
+    let disk = target.disk.clone();
+    template = kickstart::with_disk(&template, target);
     if let Some(source) = Box::pin(resolve(context, job, &installation.source)).await? {
         template = kickstart::with_source(&template, &source);
     }
@@ -56,6 +61,9 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
     }
     if let Some(ksvalidator) = &context.settings.anaconda.ksvalidator {
         validate(ksvalidator, &text).await?;
+    }
+    if let Some(disk) = disk {
+        observe(context, job, Observation::RootDisk(disk)).await?;
     }
     Ok(StepResult::Kickstart(template))
 }
@@ -202,7 +210,11 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
     deadline::allow(context, job, job.step.limit() / 2).await;
     let step = job.step.to_string();
     context.progress.note(job.node, Progress { step, message, ..Progress::default() });
-    let InstallerReport { status, message, .. } = heard(InstallerStatus::End).await;
+    let InstallerReport { status, message, .. } = tokio::select! {
+        biased;
+        report = heard(InstallerStatus::End) => report,
+        failure = Box::pin(installer_watch::until_lost(context, job)) => return Err(failure),
+    };
     match status {
         InstallerStatus::Error => Err(Failure::new(Reason::InstallerFailed, message)),
         InstallerStatus::Fetched | InstallerStatus::Start | InstallerStatus::End => {

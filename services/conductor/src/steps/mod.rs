@@ -26,6 +26,7 @@ mod image;
 mod image_request;
 mod inspection;
 mod installer;
+mod installer_watch;
 mod job;
 mod live_image;
 mod machine;

@@ -11,7 +11,7 @@ use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
 use crate::http::kickstart;
-use crate::http::kickstart::KickstartError;
+use crate::http::kickstart::{Additions, KickstartError};
 
 pub(crate) type OnLine<'a> = &'a mut (dyn FnMut(&[u8]) + Send);
 
@@ -29,7 +29,8 @@ pub(crate) trait Programs: Send + Sync {
         on_line: OnLine<'_>,
     ) -> Exit;
 
-    /// Renders a kickstart with a placeholder for the installer's token.
+    /// Renders a kickstart with a placeholder for the installer's token. The node's config drive
+    /// must not be sealed.
     async fn try_kickstart(
         &self,
         node: &Node,
@@ -60,6 +61,12 @@ impl Programs for HostPrograms {
         template: &str,
         base_url: &str,
     ) -> Result<String, KickstartError> {
-        kickstart::render(node, template, base_url, &[], "0000").await
+        let additions = Additions {
+            conductors: &[base_url.to_owned()],
+            report_urls: &[],
+            token: "0000",
+            silence: Duration::ZERO,
+        };
+        kickstart::render(node, template, &additions).await
     }
 }

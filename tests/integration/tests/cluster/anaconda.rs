@@ -17,6 +17,8 @@ use uuid::Uuid;
 
 use crate::refusal::assert_refused;
 
+mod failures;
+
 const NAME: &str = "to-install";
 const ADDRESS: &str = "52:54:00:0a:0c:0d";
 const TREE: &str = "http://mirror.example/BaseOS/x86_64/os/";
@@ -82,13 +84,18 @@ struct Site {
 impl Site {
     /// An available machine whose installer must start within `boot_seconds`.
     async fn start(boot_seconds: u64) -> Self {
+        Self::start_with(boot_seconds, true).await
+    }
+
+    async fn start_with(boot_seconds: u64, validates: bool) -> Self {
         let python = python(env!("CARGO_TARGET_TMPDIR").as_ref(), PYKICKSTART);
         let port = free_port();
         // This is appended to a configuration that ends with the `[agent]` table.
-        let conductor_config = format!(
-            "boot_seconds = {boot_seconds}\n[http]\ninsecure = true\nlisten = \"127.0.0.1:{port}\"\n[anaconda]\nksvalidator = \"{}\"\n",
-            python.with_file_name("ksvalidator").display()
-        );
+        let http = format!("[http]\ninsecure = true\nlisten = \"127.0.0.1:{port}\"\n");
+        let ksvalidator = python.with_file_name("ksvalidator");
+        let anaconda = format!("[anaconda]\nksvalidator = \"{}\"\n", ksvalidator.display());
+        let anaconda = if validates { &anaconda } else { "" };
+        let conductor_config = format!("boot_seconds = {boot_seconds}\n{http}{anaconda}");
         let options = Options { conductor_config, ..Options::site() };
         let cluster = Cluster::start(&options).await.unwrap();
         let machine = cluster.home().join("machines").join(NAME);
@@ -353,21 +360,19 @@ async fn stock_template_of_ironic_works_for_trees_and_live_images() {
 #[tokio::test(flavor = "multi_thread")]
 async fn installer_failure_fails_deployment_with_its_message() {
     let site = Site::start(BOOT_SECONDS).await;
-    let template = "cmdline\nreboot\nurl --url={{ ks_options.repo_url }}\n# {{ node.name }}\n\
+    let template = "cmdline\nignoredisk --drives=sdb\nreboot\nurl --url={{ ks_options.repo_url }}\n# {{ node.name }}\n\
                     %onerror\ncurl -sSf -X PUT -d '{\"agent_token\": \"{{ ks_options.agent_token }}\", \
                     \"agent_status\": \"error\", \"agent_status_message\": \"no disk\"}' {{ ks_options.heartbeat_url }}\n%end\n";
     fs::write(site.machine.join("own.ks"), template).unwrap();
-    site.deploy(by_template(&format!("{}/own.ks", site.server))).await;
+    let root_device = [("name".to_owned(), "/dev/sda".to_owned())].into();
+    let spec = by_template(&format!("{}/own.ks", site.server));
+    site.deploy(DeploymentSpec { root_device, ..spec }).await;
     let path = site.kickstart().await;
     let read = site.read(&path, "RHEL9");
     assert_eq!(read["end"], "shutdown", "whatever the template says");
-    let first = |kind: &str| {
-        let scripts = read["scripts"].as_array().unwrap();
-        let script = scripts.iter().find(|script| script[0] == kind).unwrap();
-        run(Command::new("sh").args(["-ec", script[1].as_str().unwrap()]), "apt-get install curl");
-    };
-    first("pre");
-    first("onerror");
+    assert_eq!(read["disks"][0], "sda");
+    site.install(&read, "pre");
+    site.install(&read, "onerror");
     let failed = site.cluster.until_state(NAME, "deploy failed").await.unwrap().status.unwrap();
     assert_eq!(failed.last_error, "no disk");
     wait_for("machine to be off", LIMIT, async || match site.record("power").trim() {
@@ -387,6 +392,7 @@ async fn invalid_template_fails_before_the_machine_is_touched() {
         ("cmdline\n{{ ks_options.repo }}\n", "line 2: undefined value: ks_options.repo"),
         ("cmdline\n%ksappend /etc/passwd\n", "line 2: %ksappend is not supported"),
         ("cmdline\r%ksappend /etc/passwd\n", "line 1: %ksappend is not supported"),
+        ("cmdline\n%packages\n@core\n", "line 2: the section has no %end"),
         ("cmdline\nno-such-command\n", "Unknown command: no-such-command"),
         (hungry.as_str(), "exceeds the memory or time limit for templates"),
         (&format!("{}/none.ks", site.server), "the server answers 404"),
@@ -399,18 +405,17 @@ async fn invalid_template_fails_before_the_machine_is_touched() {
     }
     assert_eq!(site.record("orders.log"), before);
 
-    let hint = [("serial".to_owned(), "a".to_owned())].into();
+    let root_device = [("model".to_owned(), "a".to_owned())].into();
     let refused = [
-        (DeploymentSpec { image: None, ..from_tree() }, "image.source", "is required"),
         (
-            DeploymentSpec { root_device: hint, ..from_tree() },
-            "root_device.serial",
-            "`name`, `wwn`",
+            DeploymentSpec { image: None, ..from_tree() },
+            ["deployment.image.source ", "is required"],
         ),
+        (DeploymentSpec { root_device, ..from_tree() }, ["root_device.model ", "inspect or clean"]),
     ];
-    for (spec, field, reason) in refused {
+    for (spec, words) in refused {
         let error = site.cluster.deploy(NAME, spec).await.unwrap_err();
-        assert_refused(&error, "INVALID_FIELD", &[&format!("deployment.{field} "), reason]);
+        assert_refused(&error, "INVALID_FIELD", &words);
     }
 }
 

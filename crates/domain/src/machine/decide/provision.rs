@@ -460,7 +460,7 @@ fn requested(
 }
 
 /// The request as it applies to the node, checked against its disks.
-pub(super) fn deployment_for(
+pub(crate) fn deployment_for(
     state: &State,
     id: PlanId,
     node: &Node,

@@ -246,7 +246,7 @@ impl CurrentStep<'_> {
             | PlanKind::AbortService => self.done(state),
             PlanKind::Clean => {
                 let mut events = self.done(state);
-                events.extend(provide_and_deploy::cleaned(self.node, command.id));
+                events.extend(provide_and_deploy::cleaned(self.site, self.node, command.id));
                 events
             }
             PlanKind::Stage => {

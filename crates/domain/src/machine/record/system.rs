@@ -274,9 +274,7 @@ impl System {
             |step: &Step| step.writes_system() || (is_custom && step.requested().is_some());
         let is_written = change.completes_deployment(node)
             || matches!(change.result(), Some(StepResult::Written(_) | StepResult::Installed(_)));
-        // Without hints, a kickstart chooses the disks.
-        let is_open = own.spec.deploy_interface == DeployInterface::Anaconda
-            && own.spec.root_device.is_empty();
+        let is_open = own.leaves_disks_to(own.ks_template.as_deref().unwrap_or_default());
         let place = match chosen.filter(|_| !is_open) {
             Some(disk) if is_written || change.step(node).is_some_and(writes) => {
                 Place::Disk(disk.clone())

@@ -203,7 +203,7 @@ impl Installation {
     }
 
     /// Rejects a node with several disks if neither a hint nor a custom template selects one: the
-    /// conductor's template would use them all.
+    /// conductor's template would use them all. `decide` calls this below feature level 8.
     pub(crate) fn check_disks(
         &self,
         root_device: &BTreeMap<String, String>,
@@ -319,7 +319,8 @@ impl KsTemplate {
     }
 }
 
-/// The kickstart name of the disk that the hints select; `None` if there are no hints.
+/// The kickstart name of the disk that the hints select; `None` if there are no hints. `decide`
+/// calls this below feature level 8.
 ///
 /// # Errors
 /// [`Invalid`] if an installer cannot apply the hints: it identifies a disk only by a name.

@@ -333,7 +333,9 @@ impl Node {
         level: FeatureLevel,
         spec: &DeploymentSpec,
     ) -> Result<(), Invalid> {
-        spec.on(&self.spec)?.check()?;
+        let resolved = spec.on(&self.spec)?;
+        resolved.check_installer_hints(level)?;
+        resolved.check()?;
         self.check_fit(level, spec)
     }
 
@@ -348,7 +350,10 @@ impl Node {
             spec.check_bootable_before_level_5(self.spec.boot_interface())?;
         }
         spec.check_bootable_by(self.spec.boot_interface())?;
-        spec.check_disks(self.inventory.as_deref())
+        match spec.installation.as_ref().filter(|_| level < FeatureLevel::PLANS_INSTALLATIONS) {
+            Some(it) => it.check_disks(&spec.root_device, self.inventory.as_deref()),
+            None => Ok(()),
+        }
     }
 
     /// The deployment that starts when the cleaning in progress ends.

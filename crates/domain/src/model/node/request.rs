@@ -4,9 +4,9 @@
 use super::deployment::refuse_password;
 use super::{
     BootInterface, BootcOptions, ConfigDrive, DeployInterface, DeploymentSpec, ImageChecksum,
-    ImageDownloadSource, ImageSpec, Inventory, KernelAndRamdisk, NodeSpec, kickstart_disk,
+    ImageDownloadSource, ImageSpec, KernelAndRamdisk, NodeSpec, kickstart_disk,
 };
-use crate::model::Invalid;
+use crate::model::{FeatureLevel, Invalid};
 
 const FILE_SCHEME: &str = "file://";
 
@@ -177,8 +177,7 @@ impl DeploymentSpec {
                 self.refuse("partitions", self.partitions.as_ref().map(|_| ""))?;
                 let missing =
                     || Invalid::new("image", "", "is required with deploy_interface `anaconda`");
-                self.installation.as_ref().ok_or_else(missing)?;
-                kickstart_disk(&self.root_device).map(|_| ())
+                self.installation.as_ref().map(drop).ok_or_else(missing)
             }
             DeployInterface::Noop => {
                 self.refuse_ramdisk()?;
@@ -255,15 +254,12 @@ impl DeploymentSpec {
         }
     }
 
-    /// Checks that the target disk is unambiguous.
-    ///
-    /// # Errors
-    /// [`Invalid`] if an installer would use several disks.
-    pub(crate) fn check_disks(&self, inventory: Option<&Inventory>) -> Result<(), Invalid> {
-        match &self.installation {
-            Some(installation) => installation.check_disks(&self.root_device, inventory),
-            None => Ok(()),
+    /// Below feature level 8, an installer gets the text of a hint, so that must be a disk's name.
+    pub(crate) fn check_installer_hints(&self, level: FeatureLevel) -> Result<(), Invalid> {
+        if self.installation.is_none() || level >= FeatureLevel::PLANS_INSTALLATIONS {
+            return Ok(());
         }
+        kickstart_disk(&self.root_device).map(drop)
     }
 
     /// Rejects the fields that only `ramdisk` uses.

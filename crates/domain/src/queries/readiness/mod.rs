@@ -135,20 +135,14 @@ pub fn check_deployment(node: &Node, deployment: Option<&DeploymentSpec>) -> Res
         None => DiskHints::parse("properties.root_device", &node.spec.root_device()?)?,
     };
     match deployment.map(|spec| spec.deploy_interface) {
-        Some(interface @ (DeployInterface::Anaconda | DeployInterface::Ansible)) => {
-            check_protected_disks(node, interface, &hints)
-        }
+        Some(DeployInterface::Ansible) => check_protected_disks(node, &hints),
         Some(_) | None => Ok(()),
     }
 }
 
-/// An installer or a playbook chooses disks by itself, so only hints that name another disk keep it
-/// off a protected one.
-fn check_protected_disks(
-    node: &Node,
-    interface: DeployInterface,
-    hints: &DiskHints,
-) -> Result<(), Problem> {
+/// A playbook chooses disks by itself, so only hints that name another disk keep it off a protected
+/// one.
+fn check_protected_disks(node: &Node, hints: &DiskHints) -> Result<(), Problem> {
     let policy = DiskPolicy::of(&node.spec)?;
 
     let mut disks = node.inventory.iter().flat_map(|inventory| &inventory.disks);
@@ -156,11 +150,9 @@ fn check_protected_disks(
     if !policy.protects_disks() || (hints.name_one_disk() && !names_protected) {
         return Ok(());
     }
-    let message = format!(
-        "deploy interface `{interface}` does not read properties.skip_block_devices: give root device hints that name one \
-         unprotected disk"
-    );
-    Err(Problem { reason: Reason::ProtectedDiskAtRisk, message })
+    let message = "deploy interface `ansible` does not read properties.skip_block_devices: give \
+                   root device hints that name one unprotected disk";
+    Err(Problem::new(Reason::ProtectedDiskAtRisk, message))
 }
 
 /// Checks that the node's conductor can serve what a deployment boots.

@@ -6,6 +6,7 @@ mod comparison;
 mod derived;
 mod holders;
 mod inheritance;
+mod installer_disks;
 mod operations;
 mod previewed;
 pub(crate) mod system_disks;

@@ -6,8 +6,9 @@ use bessemer_domain::machine::rules::tenancy::Derivation;
 use bessemer_domain::model::node::{DeploymentSpec, Node, ProvisionState};
 use bessemer_domain::model::order::{Content, Part, Terms};
 use bessemer_domain::model::site::settings::AUTOMATIC_LESSEE;
-use bessemer_domain::queries::disks::Destination;
+use bessemer_domain::queries::disks::{Destination, check_installer_disk};
 use bessemer_domain::queries::preview::preview;
+use bessemer_domain::queries::warnings::of_installer_disk;
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
@@ -195,6 +196,7 @@ impl Api {
         let body = command(state, intent, node, expected(request.version), spec.clone())?;
         let Some(spec) = spec.or_else(|| state.repeated_request(node)) else { return Ok(body) };
         warnings.extend(rebuild.iter().flat_map(|it| it.warnings(requested.as_ref(), &spec)));
+        warnings.extend(of_installer_disk(state, node, &spec));
         let is_open = needs_digest && terms.content == Content::default();
         let pinned = if is_open { Pinned::ListedAndLocal } else { Pinned::None };
         let booted = (intent != Intent::Stage).then_some(node);
@@ -219,14 +221,17 @@ impl Api {
             after.apply(&Caller::once(String::new()).command(trial)).0.ok().map(|_| after)
         };
         // The new system may be another tenant's than the old one, and so have other networks.
-        let check_networks = |()| {
-            let after = state.has_changed_hands(node).then(accepted).flatten();
-            let ordered = after.as_ref().and_then(|it| Some((it, it.node(node.id)?)));
-            ordered.map_or(Ok(()), |(after, node)| network::check_deployment(after, node, spec))
+        let check_ordered = |()| {
+            let after =
+                (state.has_changed_hands(node) || spec.installation.is_some()).then(accepted);
+            let Some(after) = &after.flatten() else { return Ok(()) };
+            let Some(node) = after.node(node.id) else { return Ok(()) };
+            check_installer_disk(after, node)?;
+            network::check_deployment(after, node, spec)
         };
         let destination = image.map(|_| destination(state, body, terms));
         let checked = self.preflight_for(state, node, spec, image.zip(destination.as_ref()));
-        match checked.and_then(check_networks) {
+        match checked.and_then(check_ordered) {
             // The ledger's own rejection, such as for a wrong state, comes first.
             Err(problem) if accepted().is_some() => Err(refusal(node, &problem)),
             _ => Ok(()),

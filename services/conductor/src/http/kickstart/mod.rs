@@ -2,28 +2,31 @@
 //!
 //! Any user who may deploy can supply a template, so it is rendered in a separate process
 //! ([`sandbox`]). The parts that a deployment relies on are appended to it: the final power-off,
-//! the callbacks, the disk and the config drive. In a kickstart, the last setting wins.
+//! the callbacks, the disk and the config drive. Of two equal commands, the last one wins.
 
+mod disk;
+mod reports;
 mod sandbox;
 mod serve;
 mod source;
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{
-    Deployment, InstallSource, Installation, KernelAndRamdisk, Node, kickstart_disk,
-};
+use bessemer_domain::model::node::{InstallSource, Installation, KernelAndRamdisk, Node};
 use serde_json::{Value, json};
 
+use self::reports::Reports;
 use super::drive_error::DriveError;
 use crate::http::config_drives::config_drive_files;
 
+pub(crate) use disk::with_disk;
 pub use sandbox::{is_renderer, render_kickstart};
-pub(crate) use serve::router;
+pub(crate) use serve::KickstartServer;
 pub(crate) use source::with_source;
 
 /// Used if neither the deployment nor the configuration has a template.
@@ -32,13 +35,20 @@ pub(crate) const DEFAULT_TEMPLATE: &str = include_str!("default.ks.j2");
 /// Where cloud-init looks for a config drive that is a directory.
 const SEED: &str = "/var/lib/cloud/seed/config_drive";
 
-/// Retries for an hour, to survive a conductor outage.
-const CURL: &str = "curl --silent --show-error --fail --retry 720 --retry-delay 5 --retry-connrefused --connect-timeout 10 \
-                    --header 'Content-Type: application/json'";
+const OWN_COMMANDS: &str = "\n# Bessemer's own. The machine is switched off when all is written, \
+                            and on again for its own system.\npoweroff\n";
 
-/// The end of the installer's log, without characters that are special in JSON or the shell.
-const LOG_TAIL: &str =
-    r#"$(tail -n 12 /tmp/anaconda.log | tr -c '[:alnum:]._:/,()=-' ' ' | tail -c 1500)"#;
+/// What a kickstart has beside its template and its node.
+pub(crate) struct Additions<'a> {
+    /// The base URLs of the conductors. The first one serves the kickstart.
+    pub(crate) conductors: &'a [String],
+    /// The URLs at which the system reports its boot.
+    pub(crate) report_urls: &'a [String],
+    /// The installer's token.
+    pub(crate) token: &'a str,
+    /// The time after which the conductor gives an agent up.
+    pub(crate) silence: Duration,
+}
 
 /// A kickstart that cannot be made.
 #[derive(Debug, thiserror::Error)]
@@ -49,6 +59,8 @@ pub(crate) enum KickstartError {
     NoInstallation,
     #[error("line {line}: %ksappend is not supported; use %include")]
     Append { line: usize },
+    #[error("line {line}: the section has no %end")]
+    Unclosed { line: usize },
     #[error(transparent)]
     Invalid(#[from] bessemer_domain::Invalid),
     #[error(transparent)]
@@ -87,24 +99,24 @@ pub(crate) fn installer(
     Ok(KernelAndRamdisk { kernel, ramdisk, arguments })
 }
 
-/// Renders the kickstart of the node's deployment. The installer reaches the conductor at `base`,
-/// and authenticates with `token`.
+/// Renders the kickstart of the node's deployment.
 ///
 /// # Errors
 /// A message with the template's error and its line.
 pub(crate) async fn render(
     node: &Node,
     template: &str,
-    base: &str,
-    report_urls: &[String],
-    token: &str,
+    additions: &Additions<'_>,
 ) -> Result<String, KickstartError> {
+    let Additions { conductors, token, silence, .. } = *additions;
     let deployment = node.deployment.as_ref().ok_or(KickstartError::NoDeployment)?;
     let installation =
         deployment.spec.installation.as_ref().ok_or(KickstartError::NoInstallation)?;
-    let heartbeat_url = format!("{base}/v1/heartbeat/{}", node.id);
+    let urls: Vec<_> =
+        conductors.iter().map(|it| format!("{it}/v1/heartbeat/{}", node.id)).collect();
+    let heartbeat_url = urls.first().map_or("", String::as_str);
     let source = source::recorded(template).unwrap_or_else(|| installation.source.clone());
-    let variables = variables(node, &source, template, &heartbeat_url, token);
+    let variables = variables(node, &source, template, heartbeat_url, token);
     let mut text = source::add_checksum(&sandbox::render(template, variables).await?, &source);
     // pykickstart would read the file or fetch the URL from this host. It recognizes more line
     // breaks than we do, so the directive is rejected anywhere.
@@ -112,8 +124,32 @@ pub(crate) async fn render(
         let line = text[..at].matches('\n').count() + 1;
         return Err(KickstartError::Append { line });
     }
-    text.push_str(&conclusion(node, deployment, report_urls, &heartbeat_url, token)?);
-    Ok(text)
+    let reports = Reports::new(node.id, &urls, token, silence);
+    if let Some(line) = unclosed_section(&text) {
+        return Err(KickstartError::Unclosed { line });
+    }
+    let disk = disk::commands(deployment, template)?;
+    if !disk.is_empty() {
+        text = disk::without_own_choice(&text);
+    }
+    let commands = format!("{OWN_COMMANDS}{disk}\n");
+    Ok(reports.add_to(text, &commands, &seed(node, additions)?))
+}
+
+/// The first line of a section without an end. Anaconda stops on one before any script can report.
+fn unclosed_section(text: &str) -> Option<usize> {
+    const SECTIONS: [&str; 7] =
+        ["%addon", "%onerror", "%packages", "%post", "%pre", "%pre-install", "%traceback"];
+    let mut open = None;
+    for (number, line) in (1..).zip(text.lines()) {
+        match line.split_whitespace().next() {
+            Some("%end") => open = None,
+            Some(word) if SECTIONS.contains(&word) && open.is_some() => return open,
+            Some(word) if SECTIONS.contains(&word) => open = Some(number),
+            Some(_) | None => {}
+        }
+    }
+    open
 }
 
 /// The template's variables, under Ironic's names where they apply.
@@ -124,7 +160,7 @@ fn variables(
     heartbeat_url: &str,
     token: &str,
 ) -> Value {
-    // The config drive is part of the conclusion.
+    // The config drive is added after the template.
     let mut options =
         json!({"heartbeat_url": heartbeat_url, "agent_token": token, "config_drive": ""});
     match source {
@@ -156,39 +192,9 @@ fn variables(
     })
 }
 
-/// The text that is appended to the rendered template.
-fn conclusion(
-    node: &Node,
-    deployment: &Deployment,
-    report_urls: &[String],
-    heartbeat_url: &str,
-    token: &str,
-) -> Result<String, KickstartError> {
-    let say = |status: &str, message: &str| {
-        let begin = format!(
-            r#"{{"agent_token": "{token}", "agent_status": "{status}", "agent_status_message": "#
-        );
-        format!("{CURL} --data '{begin}\"'\"{message}\"'\"}}' {heartbeat_url}")
-    };
-    let disk = kickstart_disk(&deployment.spec.root_device)?;
-    let disk = disk.map_or_else(String::new, |disk| format!("ignoredisk --only-use={disk}\n"));
-    let seed = seed(node, report_urls)?;
-    Ok(format!(
-        "\n# Bessemer's own. The machine is switched off when all is written, and on again for its own system.\n\
-         {disk}poweroff\n\
-         \n%pre\n{}\n%end\n\
-         \n%onerror\n{}\n%end\n\
-         {seed}\
-         \n%post --nochroot\n{}\n%end\n",
-        say("start", "the installation begins"),
-        say("error", &format!("the installer gave up; its log ends: {LOG_TAIL}")),
-        say("end", "the system is installed"),
-    ))
-}
-
 /// Puts the config drive where cloud-init finds it; there is no agent to write it.
-fn seed(node: &Node, report_urls: &[String]) -> Result<String, KickstartError> {
-    let Some(drive) = config_drive_files(node, report_urls) else {
+fn seed(node: &Node, additions: &Additions<'_>) -> Result<String, KickstartError> {
+    let Some(drive) = config_drive_files(node, additions.report_urls) else {
         return Ok(String::new());
     };
     let mut script = "\n%post\numask 077\n".to_owned();

@@ -14,25 +14,29 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{
     Deployment, INSTALLER_MESSAGE_CHARACTERS_MAX, InstallerStatus, Node, names_image_file,
 };
-use bessemer_domain::queries::disks::installer_hints;
 use bytes::Bytes;
 use http::StatusCode;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 
+use super::Additions;
+use crate::boots::Boots;
 use crate::cluster::Found;
 use crate::cluster::{Cluster, Directory};
-use crate::http::boot_report::report_urls;
+use crate::http::boot_report::{conductor_urls, report_urls};
 use crate::http::origin;
 
 /// Timeout for the cluster's response, after which the installer retries.
 const LIMIT: Duration = Duration::from_secs(20);
 
-struct KickstartServer {
+pub(crate) struct KickstartServer {
     cluster: Cluster,
     directory: Directory,
+    boots: Boots,
     base_url: String,
+    /// The time after which the conductor gives an agent up.
+    silence: Duration,
     /// The tokens issued here, kept until their installers start, so that a retry after a lost
     /// response succeeds.
     tokens: Mutex<HashMap<NodeId, String>>,
@@ -48,16 +52,9 @@ struct Heartbeat {
     agent_status: InstallerStatus,
     #[serde(default)]
     agent_status_message: String,
-}
-
-pub(crate) fn router(cluster: Cluster, directory: Directory, base_url: String) -> Router {
-    let face = KickstartServer { cluster, directory, base_url, tokens: Mutex::default() };
-    Router::new()
-        .route("/v1/kickstart/{node}", get(kickstart))
-        .route("/v1/stage2/{node}/{*path}", get(stage2))
-        // Ironic's own template uses PUT.
-        .route("/v1/heartbeat/{node}", post(heartbeat).put(heartbeat))
-        .with_state(Arc::new(face))
+    /// Whether more reports follow while the installer runs. Ironic's templates do not send it.
+    #[serde(default)]
+    repeats: bool,
 }
 
 async fn kickstart(State(face): State<Arc<KickstartServer>>, Path(node): Path<String>) -> Response {
@@ -91,17 +88,39 @@ async fn heartbeat(
 }
 
 impl KickstartServer {
+    pub(crate) fn new(
+        cluster: Cluster,
+        directory: Directory,
+        boots: Boots,
+        base_url: &str,
+        silence: Duration,
+    ) -> Self {
+        let base_url = base_url.to_owned();
+        Self { cluster, directory, boots, base_url, silence, tokens: Mutex::default() }
+    }
+
+    pub(crate) fn router(self) -> Router {
+        Router::new()
+            .route("/v1/kickstart/{node}", get(kickstart))
+            .route("/v1/stage2/{node}/{*path}", get(stage2))
+            // Ironic's own template uses PUT.
+            .route("/v1/heartbeat/{node}", post(heartbeat).put(heartbeat))
+            .with_state(Arc::new(self))
+    }
+
     /// The node's kickstart. Only the first client since the machine was booted gets it.
     async fn kickstart(&self, node: &str) -> Result<String, Refusal> {
-        let Found { mut node, secrets, .. } = self.installing(node).await?;
-        let hints = self.cluster.replica.look(|state| installer_hints(state, &node));
-        node.deployment.iter_mut().for_each(|it| it.spec.root_device.clone_from(&hints));
+        let Found { node, secrets, .. } = self.installing(node).await?;
         let token = self.token(&node)?;
         let template = node.deployment.as_deref().and_then(|it| it.ks_template.clone());
-        let urls = report_urls(&self.cluster.replica, &node, &secrets, Some(&self.base_url));
-        let text =
-            super::render(&node, &template.unwrap_or_default(), &self.base_url, &urls, &token)
-                .await;
+        let replica = &self.cluster.replica;
+        let additions = Additions {
+            conductors: &conductor_urls(replica, &node, Some(&self.base_url)),
+            report_urls: &report_urls(replica, &node, &secrets, Some(&self.base_url)),
+            token: &token,
+            silence: self.silence,
+        };
+        let text = super::render(&node, &template.unwrap_or_default(), &additions).await;
         let text = text.map_err(|reason| {
             tracing::error!(node.id = %node.id, %reason, "no kickstart for an installer");
             (StatusCode::INTERNAL_SERVER_ERROR, reason.to_string())
@@ -121,6 +140,15 @@ impl KickstartServer {
         }
         let message: String =
             said.agent_status_message.chars().take(INSTALLER_MESSAGE_CHARACTERS_MAX).collect();
+        if said.repeats {
+            self.boots.note_installer(node.id, digest(&said.agent_token), message.clone());
+        }
+        // A repeated status is soft state.
+        if node.deployment.as_deref().and_then(Deployment::installer_status)
+            >= Some(said.agent_status)
+        {
+            return Ok(());
+        }
         tracing::info!(node.id = %node.id, status = said.agent_status.as_str(), message, "installer says");
         self.report(&node, &said.agent_token, said.agent_status, message).await?;
         self.tokens().remove(&node.id);

@@ -12,6 +12,10 @@ pub(crate) fn with_source(template: &str, source: &InstallSource) -> String {
     format!("{OPENING}{}{CLOSING}{template}", json!(source).to_string().replace('#', "\\u0023"))
 }
 
+pub(super) fn without_source(template: &str) -> &str {
+    template.strip_prefix(OPENING).and_then(|it| it.split_once(CLOSING)).map_or(template, |it| it.1)
+}
+
 pub(super) fn recorded(template: &str) -> Option<InstallSource> {
     serde_json::from_str(template.strip_prefix(OPENING)?.split_once(CLOSING)?.0).ok()
 }
