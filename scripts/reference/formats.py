@@ -29,7 +29,7 @@ FORMATS = [
         ["ENTRY_VERSION"],
     ),
     ("Upload", "the bytes of an uploaded file, unchanged", "services/image-cache/src/uploads.rs", []),
-    ("Sealed secret", "an encrypted node secret", "crates/wire/src/mask.rs", ["SEALED_PREFIX"]),
+    ("Sealed secret", "an encrypted secret", "crates/domain/src/model/secret.rs", ["SEALED_PREFIX"]),
     ("Key ring file", "the keys that seal secrets", "crates/secrets/src/keys.rs", ["FORMAT"]),
     ("Token file", "token hashes and roles", "crates/access/src/token.rs", ["FORMAT"]),
     ("Contexts file", "the CLI's clusters and credentials", "cli/src/files/context.rs", ["FORMAT"]),

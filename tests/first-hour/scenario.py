@@ -116,6 +116,7 @@ def deploy(user: User, image: Path) -> set[str]:
     shutil.copyfile(image, "debian.qcow2")
     run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "key")
     Path("cloud.yaml").write_text(USER_DATA)
+    user.bessemer("cluster settings seal_config_drives=true")
     output = user.bessemer(
         f"node deploy {NODE} --image ./debian.qcow2 --ssh-key key.pub --user-data cloud.yaml --provide --wait-for-boot",
         seconds=DEPLOY_SECONDS,

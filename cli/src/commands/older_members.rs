@@ -42,9 +42,14 @@ pub(crate) async fn complete_image(client: &Client, image: &mut ImageSpec) -> Re
 /// Whether every member honours an order's condition on the allocation; older ones ignore it.
 /// `None` for a caller that may not read the status.
 pub(crate) async fn check_allocations(client: &Client) -> Result<Option<bool>, Error> {
+    has_level(client, FeatureLevel::CHECKS_ALLOCATIONS).await
+}
+
+/// `None` for a caller that may not read the status.
+pub(crate) async fn has_level(client: &Client, level: FeatureLevel) -> Result<Option<bool>, Error> {
     match client.get_status(GetStatusRequest::default()).await {
         Err(Error::Refused(_)) => Ok(None),
-        status => Ok(Some(status?.feature_level >= FeatureLevel::CHECKS_ALLOCATIONS.0)),
+        status => Ok(Some(status?.feature_level >= level.0)),
     }
 }
 

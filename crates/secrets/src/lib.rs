@@ -8,6 +8,7 @@
 //! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
 //! release; programs should use `bessemer-client` and `bessemer-proto`.
 
+mod config_drive;
 mod keys;
 mod pull_secret;
 mod registry;
@@ -15,6 +16,7 @@ mod seal;
 mod unusable;
 mod values;
 
+pub use self::config_drive::{has_unsealed_drive, opened_drive, requested_drive, shown_drive};
 pub use self::keys::{InvalidKeyRing, KeyRing, draw_key, generate_key};
 pub use self::registry::{check_pull_secrets, explain_login, registry_login};
 pub use self::seal::{

@@ -33,9 +33,9 @@ pub enum NotOpened {
 }
 
 /// The node and field to which a ciphertext is bound.
-struct Binding<'a> {
-    node: NodeId,
-    path: &'a str,
+pub(crate) struct Binding<'a> {
+    pub(crate) node: NodeId,
+    pub(crate) path: &'a str,
 }
 
 impl Binding<'_> {
@@ -145,7 +145,7 @@ impl KeyRing {
                     opened
                 }
             };
-            if !is_secret {
+            if !is_secret && key != mask::CONFIG_DRIVE {
                 *value = plain;
                 return Ok(());
             }
@@ -164,7 +164,7 @@ impl KeyRing {
         }
     }
 
-    fn seal_one(&self, place: &Binding<'_>, plain: &Value) -> Option<Value> {
+    pub(crate) fn seal_one(&self, place: &Binding<'_>, plain: &Value) -> Option<Value> {
         let keys = self.keys();
         let newest = keys.first()?;
         let nonce = bessemer_random::bytes();
@@ -175,7 +175,7 @@ impl KeyRing {
         Some(Value::String(format!("{PREFIX}{}:{encoded}", newest.id)))
     }
 
-    fn open_one(&self, place: &Binding<'_>, value: &Value) -> Result<Value, NotOpened> {
+    pub(crate) fn open_one(&self, place: &Binding<'_>, value: &Value) -> Result<Value, NotOpened> {
         let wrong = || NotOpened::Wrong { place: place.path.to_owned() };
         let Some((key, encoded)) = sealed(value) else { return Ok(value.clone()) };
         let keys = self.keys_with(key);

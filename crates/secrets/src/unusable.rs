@@ -8,6 +8,7 @@ use bessemer_domain::model::node::JsonMap;
 use serde_json::Value;
 
 use crate::KeyRing;
+use crate::config_drive::open_part;
 use crate::seal::{args_of, opened_value, sealed};
 
 /// The names of the keys with which secrets are sealed, and of which `keys` opens none.
@@ -24,6 +25,14 @@ pub fn unusable_keys(keys: Option<&KeyRing>, state: &State) -> Vec<String> {
     for target in state.volume_targets().iter() {
         let path = format!("volume_targets.{}.properties", target.id);
         trial.map(target.spec.node, &path, &target.spec.properties);
+    }
+    for (_, drive) in state.config_drives().filter(|(_, it)| it.has_sealed_parts()) {
+        drive.clone().change_private_parts(|part, value| {
+            if let Some((name, _)) = sealed(value) {
+                let works = trial.has_opened.entry(name.to_owned()).or_default();
+                *works = *works || open_part(keys, part, value).is_ok();
+            }
+        });
     }
     trial.has_opened.into_iter().filter(|(_, works)| !works).map(|(name, _)| name).collect()
 }

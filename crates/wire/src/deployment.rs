@@ -13,6 +13,7 @@ use bessemer_domain::model::node::{
 use bessemer_proto::v1;
 use prost_types::Struct;
 
+use crate::mask::SEALED_PREFIX;
 use crate::text::{SHORT_CHARACTERS_MAX, bounded};
 use crate::{container, installation, json, source_request, step, time};
 
@@ -221,23 +222,22 @@ pub(crate) fn image_input(image: &v1::ImageSpec) -> ImageInput<'_> {
     }
 }
 
-fn config_drive_to_proto(drive: &ConfigDrive) -> v1::ConfigDrive {
+/// The drive as a message. A sealed part is shown as it is stored.
+#[must_use]
+pub fn config_drive_to_proto(drive: &ConfigDrive) -> v1::ConfigDrive {
+    // The domain holds only what `config_drive_from_proto` encoded, or its sealed form.
+    let bytes = |text: &String| BASE64.decode(text).unwrap_or_else(|_| text.clone().into_bytes());
     v1::ConfigDrive {
         meta_data: Some(json::stored_to_proto(&drive.meta_data)),
         network_data: drive.network_data.as_ref().map(json::stored_to_proto),
-        // The domain holds only what `config_drive_from_proto` encoded.
-        user_data: drive
-            .user_data
-            .as_ref()
-            .and_then(|encoded| BASE64.decode(encoded).ok())
-            .unwrap_or_default(),
+        user_data: drive.user_data.as_ref().map(bytes).unwrap_or_default(),
         vendor_data: drive.vendor_data.as_ref().map(json::stored_to_proto),
         files: drive
             .files
             .iter()
             .map(|file| v1::ConfigDriveFile {
                 paths: file.paths.clone(),
-                content: BASE64.decode(&file.file_content).unwrap_or_default(),
+                content: bytes(&file.file_content),
             })
             .collect(),
     }
@@ -249,7 +249,7 @@ fn config_drive_from_proto(drive: &v1::ConfigDrive) -> Result<ConfigDrive, Inval
         let field = format!("config_drive.{name}");
         object.as_ref().map(|object| json::object_from_proto(&field, object)).transpose()
     };
-    Ok(ConfigDrive {
+    let checked = ConfigDrive {
         meta_data: object("meta_data", &drive.meta_data)?.unwrap_or_default(),
         network_data: object("network_data", &drive.network_data)?,
         user_data: Some(&drive.user_data)
@@ -264,7 +264,13 @@ fn config_drive_from_proto(drive: &v1::ConfigDrive) -> Result<ConfigDrive, Inval
                 file_content: BASE64.encode(&file.content),
             })
             .collect(),
-    })
+    };
+    // A conductor would open a ciphertext that was copied from another deployment.
+    let mut contents = drive.files.iter().map(|it| &it.content).chain([&drive.user_data]);
+    if checked.has_sealed_parts() || contents.any(|it| it.starts_with(SEALED_PREFIX.as_bytes())) {
+        return Err(Invalid::new("config_drive", "", "has a sealed value; give its plain form"));
+    }
+    Ok(checked)
 }
 
 /// Files by their paths as messages, with each distinct content once.

@@ -1,7 +1,7 @@
 //! Secrets in `driver_info` and `instance_info`: masked in responses, and restored in updates.
 
 use bessemer_domain::model::node::{FieldChange, JsonMap};
-use bessemer_domain::model::secret::{holds_secret, is_secret_key};
+use bessemer_domain::model::secret::{self, holds_secret, is_secret_key};
 use bessemer_domain::{CommandBody, Invalid};
 use serde_json::Value;
 
@@ -11,7 +11,10 @@ use crate::redact;
 pub const MASK: &str = "******";
 
 /// The start of a sealed value. The key's name follows, then the nonce and ciphertext in Base64.
-pub const SEALED_PREFIX: &str = "sealed:v1:";
+pub const SEALED_PREFIX: &str = secret::SEALED_PREFIX;
+
+/// The key of `instance_info` that holds a config drive.
+pub const CONFIG_DRIVE: &str = "configdrive";
 
 /// Whether the value of this key is a secret.
 #[must_use]
@@ -20,10 +23,10 @@ pub fn is_secret(key: &str) -> bool {
 }
 
 /// Whether a stored value of this key may be sealed, and is then masked. Versions up to 0.3.0 also
-/// sealed public values, such as `bootc_authorized_keys`.
+/// sealed public values, such as `bootc_authorized_keys`. A site can seal config drives.
 #[must_use]
 pub fn may_be_sealed(key: &str) -> bool {
-    is_secret_key(key) || is_secret(key)
+    is_secret_key(key) || is_secret(key) || key == CONFIG_DRIVE
 }
 
 /// Whether the entry has such a key at any depth.

@@ -124,6 +124,9 @@ pub fn describe(kind: &str, data: &Value) -> String {
             data["disk"]["serial"].as_str().unwrap_or_default()
         ),
         "rollout.terms_recorded" => "content and options recorded".to_owned(),
+        "node.config_drive_resealed" | "rollout.config_drive_resealed" => {
+            "config drive sealed with the newest key".to_owned()
+        }
         "node.source_resolved" => "checksum file read".to_owned(),
         "node.image_digest_recorded" => "raw digest of the image recorded".to_owned(),
         "cluster.automated_clean_set" => {

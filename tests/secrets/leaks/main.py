@@ -9,7 +9,7 @@ from pathlib import Path
 
 from testbed.cluster import Cluster
 
-from . import logs, projects, search
+from . import logs, projects, search, stored
 from .conductor_urls import ConductorUrls
 from .endpoints import Stage
 from .fixtures import Fixtures
@@ -33,10 +33,16 @@ def main() -> int:
         site = Site(cluster)
         try:
             test(site, report)
-        finally:
+        except BaseException:
             report.print(options.verbose)
+            raise
+        finally:
             if options.keep:
                 write_calls(site, cluster.dir / "calls.txt")
+    try:
+        stored.check_config_drives(report)
+    finally:
+        report.print(options.verbose)
     print(f"\nFAILED: {len(report)} problems" if report else "ok")
     return 1 if report else 0
 

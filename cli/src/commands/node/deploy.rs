@@ -36,6 +36,8 @@ pub(crate) struct Deploy {
     #[command(flatten)]
     details: DeploymentArguments,
     #[command(flatten)]
+    network: NodeNetworkData,
+    #[command(flatten)]
     order: Order,
 }
 
@@ -48,9 +50,33 @@ pub(crate) struct Rebuild {
     #[command(flatten)]
     details: DeploymentArguments,
     #[command(flatten)]
+    network: NodeNetworkData,
+    #[command(flatten)]
     order: Order,
     #[command(flatten)]
     reset: Reset,
+}
+
+/// The part of the config drive that differs between the nodes of one command.
+#[derive(Debug, clap::Args)]
+pub(crate) struct NodeNetworkData {
+    /// Put each node's own `network_data` on its config drive
+    #[arg(long, help_heading = "Config drive")]
+    node_network_data: bool,
+}
+
+impl NodeNetworkData {
+    /// Whether the option is given. Fails if a member would ignore it.
+    pub(crate) async fn checked(&self, session: &Session) -> Result<bool, Failure> {
+        let level = bessemer_domain::FeatureLevel::COPIES_NETWORK_DATA;
+        if self.node_network_data
+            && older_members::has_level(&session.client, level).await? == Some(false)
+        {
+            let message = "--node-network-data needs all members and conductors upgraded";
+            return Err(Failure::refused(message));
+        }
+        Ok(self.node_network_data)
+    }
 }
 
 /// Parts of the previous deployment that a rebuild drops.
@@ -178,6 +204,7 @@ impl std::str::FromStr for RootDeviceHint {
 
 impl Deploy {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
+        self.order.node_network_data = self.network.checked(session).await?;
         let spec =
             Some(self.details.uploaded(session, self.image.as_deref(), &mut self.order).await?);
         let action = if self.provide { Action::ProvideAndDeploy } else { Action::Deploy };
@@ -215,6 +242,7 @@ impl Adopt {
 
 impl Rebuild {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
+        self.order.node_network_data = self.network.checked(session).await?;
         let is_repeat = self.image.is_none() && self.details.is_bare();
         let spec = match is_repeat {
             true => None,

@@ -45,6 +45,8 @@ pub(crate) struct Order {
     allocation: Option<String>,
     #[arg(skip)]
     pub(super) reset: Vec<String>,
+    #[arg(skip)]
+    pub(super) node_network_data: bool,
 }
 
 impl Order {
@@ -79,6 +81,7 @@ impl Order {
             order.expected_facts.clone_from(&self.expect);
             order.allocation = self.allocation.clone().unwrap_or_default();
             order.unallocated = unallocated;
+            order.node_network_data = self.node_network_data;
             order
         };
         if change.selection.is_dry_run() {

@@ -10,7 +10,7 @@ use bessemer_proto::v1::{
 
 use super::{follow, label, status, view};
 use crate::arguments::{Mutation, Wait, duration};
-use crate::commands::node::deploy::{DeploymentArguments, Reset};
+use crate::commands::node::deploy::{DeploymentArguments, NodeNetworkData, Reset};
 use crate::commands::node::preview;
 use crate::commands::node::selection::{INCLUDE_ALLOCATED, Selection};
 use crate::commands::older_members;
@@ -34,6 +34,8 @@ pub(crate) struct RolloutArguments {
     image: Option<String>,
     #[command(flatten)]
     details: DeploymentArguments,
+    #[command(flatten)]
+    network: NodeNetworkData,
     #[command(flatten)]
     reset: Reset,
     #[command(flatten)]
@@ -118,6 +120,7 @@ impl RolloutArguments {
             name: self.name.clone(),
             reset: self.reset.reset.clone(),
             skip_allocated,
+            node_network_data: self.network.checked(session).await?,
             nodes,
             spec: Some(RolloutSpec {
                 verb: verb.to_owned(),

@@ -16,9 +16,9 @@ use crate::model::inspection::InspectionRuleSpec;
 use crate::model::json::JsonMap;
 use crate::model::network::Vif;
 use crate::model::node::{
-    BootOnce, DeploymentSpec, FieldChange, InstallerStatus, MachineFact, MachineHealth,
-    ManagementChange, ManagementRequest, NodeSpec, PowerState, PowerTarget, RequestedStep, Step,
-    StepReport, SystemIdentity,
+    BootOnce, ConfigDrive, DeploymentSpec, DriveHolder, FieldChange, InstallerStatus, MachineFact,
+    MachineHealth, ManagementChange, ManagementRequest, NodeSpec, PowerState, PowerTarget,
+    RequestedStep, Step, StepReport, SystemIdentity,
 };
 use crate::model::observation::Observation;
 use crate::model::order::Terms;
@@ -561,6 +561,15 @@ pub enum CommandBody {
         /// The new lessee, if it changes. Empty for none.
         lessee: Option<String>,
     },
+    /// Replaces a recorded config drive by the same one, sealed with the newest key.
+    ResealConfigDrive {
+        /// The place of the drive.
+        holder: DriveHolder,
+        /// The version of the node from which it was read. A rollout's drive never changes.
+        node_version: u64,
+        /// The sealed drive.
+        drive: Box<ConfigDrive>,
+    },
     /// Allocates several nodes, or none.
     AllocateNodes {
         /// The requirements.
@@ -594,6 +603,7 @@ impl CommandBody {
             Self::ExtendPlan { .. } => "extend_plan",
             Self::ResetObservedNode { .. } => "reset_observed_node",
             Self::HandOverNodes { .. } => "hand_over_nodes",
+            Self::ResealConfigDrive { .. } => "reseal_config_drive",
             Self::MakeAvailable { .. } => "make_available",
             Self::CreateNode { .. } => "create_node",
             Self::UpdateNode { .. } => "update_node",

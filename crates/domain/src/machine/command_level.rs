@@ -121,6 +121,8 @@ impl CommandBody {
                     || terms.automatic_lessee.is_some();
                 let own = if is_of_tenures {
                     FeatureLevel::LABELS_WRITES
+                } else if terms.node_network_data {
+                    FeatureLevel::COPIES_NETWORK_DATA
                 } else if terms.preview_details.is_some() {
                     FeatureLevel::RECORDS_CAUSES
                 } else if terms.expectation.is_some() || terms.preview_refusal.is_some() {
@@ -143,6 +145,7 @@ impl CommandBody {
             | Self::AnnouncePublishing { .. } => return FeatureLevel::HOLDS_SITE,
             Self::ResetObservedNode { .. } => return FeatureLevel::OBSERVES_ONLY,
             Self::HandOverNodes { .. } => return FeatureLevel::LABELS_WRITES,
+            Self::ResealConfigDrive { .. } => return FeatureLevel::SEALS_CONFIG_DRIVES,
             Self::CorrectClock {} => return FeatureLevel::CORRECTS_CLOCK,
             Self::AllocateNodes { .. }
             | Self::RenewAllocations { .. }

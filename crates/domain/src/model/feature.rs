@@ -148,6 +148,12 @@ impl FeatureLevel {
     /// From this level, a system that does not report its boot stays on.
     pub(crate) const KEEPS_SILENT_SYSTEMS: Self = Self(8);
 
+    /// From this level, config drives can be sealed.
+    pub const SEALS_CONFIG_DRIVES: Self = Self(8);
+
+    /// From this level, a rollout can give each node its own network data.
+    pub const COPIES_NETWORK_DATA: Self = Self(8);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

@@ -2,6 +2,9 @@
 
 use super::node::is_listed_as_secret;
 
+/// The start of a sealed value. The key's name follows, then the nonce and ciphertext in Base64.
+pub const SEALED_PREFIX: &str = "sealed:v1:";
+
 const WORDS: [&str; 6] = ["password", "passwd", "secret", "token", "key", "credential"];
 
 /// Whether the value under this key of `driver_info`, `instance_info` or a step's arguments is a

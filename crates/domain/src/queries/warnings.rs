@@ -10,6 +10,7 @@ use crate::model::ids::PlanId;
 use crate::model::node::{
     DeployInterface, DeploymentSpec, Node, StaticNetwork, Step, drive_network_problem,
 };
+use crate::model::port::{LinkKey, MacAddress};
 
 /// The warnings for an order that is given to the node now. They are not stored.
 #[must_use]
@@ -77,9 +78,39 @@ pub fn of_network(spec: &DeploymentSpec, nodes: &[&Node]) -> Option<String> {
     };
     (spec.image.is_some() && !has_file && nodes.iter().any(is_static)).then(|| {
         "a node's network_data is only for the deploy ramdisk, and this deployment has none; \
-         unless the image or DHCP configures the network, add network_data.json to the config drive"
+         unless the image or DHCP configures the network, add network_data.json to the config \
+         drive, or ask for the node's own"
             .to_owned()
     })
+}
+
+/// The warning for network data that names only the network cards of other machines.
+#[must_use]
+pub fn of_network_cards(state: &State, spec: &DeploymentSpec, nodes: &[&Node]) -> Option<String> {
+    let links = spec.config_drive.as_ref()?.network_data.as_ref()?.get("links")?.as_array()?;
+    let cards = links.iter().filter(|it| it["type"] != "bond" && it["type"] != "vlan");
+    let named: Vec<MacAddress> =
+        cards.filter_map(|it| it["ethernet_mac_address"].as_str()?.parse().ok()).collect();
+    let first = named.first()?;
+    let is_port = |it: &MacAddress| state.ports().find(&LinkKey::Address(*it)).is_some();
+    let is_foreign = |node: &&&Node| {
+        let seen = node.inventory.iter().flat_map(|it| &it.interfaces);
+        let mut own: Vec<MacAddress> = seen.filter_map(|it| it.mac_address.parse().ok()).collect();
+        // A node may have a port for only one of its cards.
+        let is_known = !own.is_empty() || named.iter().any(is_port);
+        own.extend(state.ports().of(node.id).map(|it| it.spec.address));
+        is_known && !named.iter().any(|it| own.contains(it))
+    };
+    let mut foreign = nodes.iter().filter(is_foreign);
+    let label = foreign.next()?.label();
+    let more = match foreign.count() {
+        0 => String::new(),
+        count => format!(" or of {count} more nodes"),
+    };
+    Some(format!(
+        "the config drive's network data is for {first}, which is no network card of {label}{more}, \
+         so such a system will have no network; give each node its own network data"
+    ))
 }
 
 /// The warning for a rebuild by an installer whose hints have the id of no known disk.

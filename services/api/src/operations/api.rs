@@ -154,6 +154,7 @@ impl Api {
         if let Some(keys) = &self.keys {
             keys.seal(&mut body)?;
         }
+        self.seal_config_drive(&mut body)?;
         Ok(caller.command(body))
     }
 
@@ -191,7 +192,7 @@ impl Api {
 
     /// The node as a message, with its step's progress.
     pub(crate) fn node_message(&self, state: &State, node: &Node) -> v1::Node {
-        let mut message = bessemer_wire::node::to_proto(state, node);
+        let mut message = self.node_to_proto(state, node);
         let Some(status) = &mut message.status else { return message };
         let heard = || {
             let all = self.progress.lock().expect("nothing panics while it holds the lock");

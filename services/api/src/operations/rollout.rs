@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::{CommandId, NodeId, NodeName, RolloutId};
-use bessemer_domain::model::node::{DeployInterface, Node, Verb};
-use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, Node, Verb};
+use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::model::rollout::{
     HealthCheckKind, NODES_MAX, Rollout, RolloutSpec, RolloutVerb,
 };
@@ -17,9 +17,9 @@ use bessemer_proto::v1;
 use bessemer_wire::{ApiError, rollout};
 use uuid::Uuid;
 
-use super::deployment::kept;
 use super::deployment::pipeline::{Checked, Pinned, Purpose};
 use super::deployment::rebuild::reset_terms;
+use super::deployment::{kept, network_data};
 use crate::operations::api::{Api, Freshness, now};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::node::order::allocation_condition;
@@ -78,7 +78,7 @@ impl Api {
         // Use a snapshot, so that converting thousands of nodes does not block commands.
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
         let found = find(&state, &request.rollout)?;
-        Ok(rollout::whole_to_proto(&state, found))
+        Ok(rollout::whole_to_proto(&state, &self.with_open_drive(found)))
     }
 
     pub(crate) async fn list_rollouts(
@@ -88,7 +88,8 @@ impl Api {
     ) -> Result<v1::ListRolloutsResponse, ApiError> {
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
         let state = self.state(freshness).await?;
-        let rollouts = newest_first(&state).into_iter().map(|it| rollout::to_proto(&state, it));
+        let rollouts = newest_first(&state).into_iter();
+        let rollouts = rollouts.map(|it| rollout::to_proto(&state, &self.with_open_drive(it)));
         Ok(v1::ListRolloutsResponse {
             revision: state.tip().revision.0,
             rollouts: rollouts.collect(),
@@ -263,14 +264,28 @@ impl Api {
         };
         let first = nodes.first().and_then(|id| state.node(*id));
         let purpose = Purpose::Rollout { first, interface: interface.unwrap_or_default() };
-        let Checked { spec, content, mut image, warning } =
+        let Checked { spec, content, mut image, mut warning } =
             self.check_request(requester, state, purpose, given.clone()).await?;
         let spec = rollout::spec_with_deployment(request, |_| Ok(spec))?;
         let mut terms = reset_terms(&request.reset, spec.verb == Verb::Rebuild)?;
         terms.content = content;
         terms.allocation =
             allocation_condition(requester, state, ("skip_allocated", ""), request.skip_allocated)?;
-        let targets: Vec<_> = nodes.iter().filter_map(|id| state.node(*id)).collect();
+        let mut targets: Vec<_> = nodes.iter().filter_map(|id| state.node(*id)).collect();
+        if request.node_network_data {
+            network_data::check(state, Some(given))?;
+            warning = network_data::check_nodes(state, &spec.deployment, &targets)?.or(warning);
+            terms.node_network_data = true;
+        }
+        // The warnings about the network are not for nodes that keep their network data.
+        if spec.verb == Verb::Rebuild
+            && terms.keeps(Part::ConfigDrive)
+            && !has_network_data(&spec.deployment)
+        {
+            targets.retain(|it| {
+                !state.rebuild_basis(it, true).is_some_and(|it| has_network_data(&it.spec))
+            });
+        }
         self.bind_deployment(None, &spec.deployment, &targets, Pinned::Listed, &mut terms).await?;
         if image.is_none() {
             image = self.find_prepared(&spec.deployment).await;
@@ -352,8 +367,12 @@ impl Api {
 
     fn committed_rollout(&self, id: RolloutId) -> Result<v1::Rollout, ApiError> {
         let state = self.ledger.state();
-        Ok(rollout::whole_to_proto(&state, find(&state, &id.to_string())?))
+        Ok(rollout::whole_to_proto(&state, &self.with_open_drive(find(&state, &id.to_string())?)))
     }
+}
+
+fn has_network_data(spec: &DeploymentSpec) -> bool {
+    spec.config_drive.as_ref().is_some_and(|it| it.network_data.is_some())
 }
 
 /// The deploy interface that the nodes have; none when there is no node.

@@ -16,7 +16,7 @@ use bessemer_domain::{Invalid, Reason, State};
 use bessemer_hardware::HardwareError;
 use bessemer_proto::v1;
 use bessemer_runtime::deadline;
-use bessemer_secrets::KeyRing;
+use bessemer_secrets::{KeyRing, shown_drive};
 use bessemer_wire::{ApiError, deployment, redact};
 
 use crate::operations::api::Api;
@@ -217,7 +217,9 @@ fn requested(
     match (given, &node.deployment) {
         (Some(given), _) => Some(Ok(given.clone())),
         (None, Some(held)) if !describes_deployment(node) => {
-            Some(Ok(deployment::spec_to_proto(&held.asked())))
+            let mut asked = held.asked();
+            asked.config_drive = asked.config_drive.map(|it| shown_drive(keys, &it));
+            Some(Ok(deployment::spec_to_proto(&asked)))
         }
         (None, None) if node.spec.instance_info.is_empty() => None,
         (None, _) => Some(described_deployment(keys, node).map_err(Obstacle::from)),

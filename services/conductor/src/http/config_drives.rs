@@ -17,6 +17,7 @@ use bessemer_configdrive::{ConfigDrive as Documents, Files, META_DATA, build_vol
 use bessemer_domain::model::ids::{CommandId, NodeId};
 use bessemer_domain::model::node::{ConfigDrive, JsonMap, Node};
 use bessemer_domain::model::url_secrets::{Purpose, UrlSecrets};
+use bessemer_secrets::{KeyRing, opened_drive};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::{HeaderMap, StatusCode};
@@ -34,14 +35,22 @@ pub(crate) fn path(node: NodeId, deployment: CommandId, secrets: &UrlSecrets) ->
     format!("/v1/config-drives/{node}/{}.img", secrets.token(deployment, Purpose::ConfigDrive))
 }
 
-pub(crate) fn router(directory: Directory, url: String) -> Router {
+/// What this conductor needs to build a config drive.
+#[derive(Debug, Clone)]
+pub(crate) struct DriveSettings {
+    /// The base URL at which systems report their boot.
+    pub(crate) http_url: Option<String>,
+    pub(crate) keys: Option<KeyRing>,
+}
+
+pub(crate) fn router(directory: Directory, settings: DriveSettings) -> Router {
     Router::new()
         .route("/v1/config-drives/{node}/{name}", get(serve))
-        .with_state(Arc::new((directory, url)))
+        .with_state(Arc::new((directory, settings)))
 }
 
 async fn serve(
-    State(shared): State<Arc<(Directory, String)>>,
+    State(shared): State<Arc<(Directory, DriveSettings)>>,
     Path((node, name)): Path<(NodeId, String)>,
     headers: HeaderMap,
 ) -> Response {
@@ -63,7 +72,7 @@ async fn serve(
 
 fn find(
     Found { node, secrets, .. }: &Found,
-    url: &str,
+    DriveSettings { http_url, keys }: &DriveSettings,
     name: &str,
 ) -> Option<Result<Vec<u8>, DriveError>> {
     let token = name.strip_suffix(".img").or_else(|| name.strip_suffix(".iso"))?;
@@ -71,24 +80,27 @@ fn find(
         return None;
     }
     // The system reads this drive from here as it boots, and its bytes must not change meanwhile.
-    config_drive_iso(node, &Vec::from_iter(boot_report::url(url, node, secrets)))
+    let url = http_url.as_ref().and_then(|base| boot_report::url(base, node, secrets));
+    config_drive_iso(keys.as_ref(), node, url.as_slice())
 }
 
 /// The config drive of the node's deployment, if it has one: the same bytes each time.
 pub(crate) fn config_drive_iso(
+    keys: Option<&KeyRing>,
     node: &Node,
     report_urls: &[String],
 ) -> Option<Result<Vec<u8>, DriveError>> {
-    let files = config_drive_files(node, report_urls)?;
+    let files = config_drive_files(keys, node, report_urls)?;
     Some(files.and_then(|files| build_volume(&files).map_err(DriveError::Volume)))
 }
 
 /// The config drive in Ironic's format: gzip-compressed and base64-encoded.
 pub(crate) fn encoded_config_drive(
+    keys: Option<&KeyRing>,
     node: &Node,
     report_urls: &[String],
 ) -> Result<Option<String>, DriveError> {
-    let Some(iso) = config_drive_iso(node, report_urls).transpose()? else { return Ok(None) };
+    let Some(iso) = config_drive_iso(keys, node, report_urls).transpose()? else { return Ok(None) };
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     let zipped = encoder.write_all(&iso).and_then(|()| encoder.finish());
     Ok(Some(BASE64.encode(zipped?)))
@@ -96,11 +108,14 @@ pub(crate) fn encoded_config_drive(
 
 /// The files of that drive.
 pub(crate) fn config_drive_files(
+    keys: Option<&KeyRing>,
     node: &Node,
     report_urls: &[String],
 ) -> Option<Result<Files, DriveError>> {
     let deployment = node.deployment.as_ref()?;
-    let files = files_of(&node.label(), deployment.id, deployment.spec.config_drive.as_ref()?);
+    let drive =
+        opened_drive(keys, deployment.spec.config_drive.as_ref()?).map_err(DriveError::from);
+    let files = drive.and_then(|drive| files_of(&node.label(), deployment.id, &drive));
     Some(files.and_then(|mut files| {
         if !report_urls.is_empty() && deployment.spec.boot_timeout_seconds.is_some() {
             boot_report::add_to(&mut files, report_urls)?;

@@ -13,6 +13,8 @@ pub(crate) enum DriveError {
     #[error("{path} of the config drive is not JSON: {error}")]
     VendorData { path: String, error: serde_json::Error },
     #[error(transparent)]
+    Sealed(#[from] bessemer_secrets::NotOpened),
+    #[error(transparent)]
     Volume(#[from] bessemer_configdrive::BuildError),
     #[error(transparent)]
     Compression(#[from] io::Error),

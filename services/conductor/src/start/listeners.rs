@@ -29,13 +29,14 @@ use crate::boots::{Boots, observe_downloads};
 use crate::cluster::{Cluster, Directory};
 use crate::config::{Config, HttpConfig, HttpsConfig};
 use crate::http::boot_media::BootMedia;
-use crate::http::config_drives;
+use crate::http::config_drives::{self, DriveSettings};
 use crate::http::kickstart::KickstartServer;
 use crate::http::network_boot::{self, DeployRamdisk};
 use crate::http::{boot_media, boot_report};
 use crate::logs::Logs;
 use crate::metrics::Metrics;
 use bessemer_proto::v1::python_agent_relay_service_server::PythonAgentRelayServiceServer;
+use bessemer_secrets::KeyRing;
 
 /// Largest message of an agent: its inventory.
 const AGENT_MESSAGE_BYTES_MAX: usize = 1024 * 1024;
@@ -50,6 +51,7 @@ pub(super) struct Handlers {
     pub(super) consoles: Consoles,
     pub(super) logs: Logs,
     pub(super) boots: Boots,
+    pub(super) keys: Option<KeyRing>,
     pub(super) agent_silence: std::time::Duration,
     pub(super) bmc_requests: BmcRequests,
     pub(super) metrics: Metrics,
@@ -242,15 +244,17 @@ async fn listen_by_https(config: &HttpsConfig) -> Result<(Listener, String), Sta
 }
 
 fn file_routes(files: &Files, handlers: &Handlers, transport: &Transport) -> Router {
-    let Handlers { cluster, directory, boot_media, boots, .. } = handlers;
+    let Handlers { cluster, directory, boot_media, boots, keys, .. } = handlers;
+    let drives = DriveSettings { http_url: Some(files.url.clone()), keys: keys.clone() };
     let kickstarts = KickstartServer::new(
         cluster.clone(),
         directory.clone(),
         boots.clone(),
         &files.url,
+        keys.clone(),
         handlers.agent_silence,
     );
-    config_drives::router(directory.clone(), files.url.clone())
+    config_drives::router(directory.clone(), drives)
         .merge(boot_report::router(cluster.clone(), directory.clone()))
         .merge(network_boot::router(directory.clone(), files.url.clone(), files.ramdisk.clone()))
         .merge(boot_media::router(directory.clone(), Arc::clone(boot_media), transport))
@@ -282,7 +286,8 @@ async fn serve_agents(
     handlers: Handlers,
     http_url: Option<String>,
 ) {
-    let Handlers { sessions, consoles, bmc_requests, logs, .. } = handlers;
+    let Handlers { sessions, consoles, bmc_requests, logs, keys, .. } = handlers;
+    let drives = DriveSettings { http_url, keys };
     let (health, health_service) = tonic_health::server::health_reporter();
     health.set_serving::<AgentSessionServiceServer<Sessions>>().await;
     let service = AgentSessionServiceServer::new(sessions.clone())
@@ -292,7 +297,7 @@ async fn serve_agents(
         .add_service(service)
         .add_service(ConductorLogServiceServer::new(logs))
         .add_service(
-            PythonAgentRelayServiceServer::new(PythonAgents::new(sessions, http_url))
+            PythonAgentRelayServiceServer::new(PythonAgents::new(sessions, drives))
                 .max_decoding_message_size(AGENT_MESSAGE_BYTES_MAX),
         )
         .add_service(ConductorConsoleServiceServer::new(consoles));

@@ -370,6 +370,7 @@ fn assemble(
         consoles,
         logs,
         boots,
+        keys: keys.clone(),
         agent_silence,
         bmc_requests: BmcRequests {
             observed: ObservedNodes::new(gate.clone(), rejected_logins),

@@ -5,6 +5,7 @@ use bessemer_domain::model::node::{Node, StepResult};
 use bessemer_proto::v1::WriteConfigDriveTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
+use bessemer_secrets::{KeyRing, opened_drive};
 
 use super::agent_task;
 use super::context::{Context, deployment_of, node_of};
@@ -19,7 +20,7 @@ pub(super) async fn write(
 ) -> Result<StepResult, Failure> {
     let node = node_of(context, job)?;
     let deployment = deployment_of(context, job)?;
-    let Some(iso) = config_drive_iso(&node, &urls(context, &node)) else {
+    let Some(iso) = config_drive_iso(keys(context), &node, &urls(context, &node)) else {
         return Ok(StepResult::Done);
     };
     let iso = iso.map_err(|message| Failure::new(Reason::ConfigDrive, message.to_string()))?;
@@ -45,15 +46,29 @@ pub(super) async fn write(
 
 /// The size of the deployment's config drive, or 0.
 pub(super) fn size_bytes(context: &Context, node: &Node) -> Result<u64, Failure> {
-    let iso = config_drive_iso(node, &urls(context, node)).transpose();
+    let iso = config_drive_iso(keys(context), node, &urls(context, node)).transpose();
     let iso = iso.map_err(|message| Failure::new(Reason::ConfigDrive, message.to_string()))?;
     Ok(iso.map_or(0, |iso| iso.len() as u64))
 }
 
 /// The deployment's config drive in Ironic's form, if it has one.
 pub(super) fn encoded(context: &Context, node: &Node) -> Result<Option<String>, Failure> {
-    encoded_config_drive(node, &urls(context, node))
+    encoded_config_drive(keys(context), node, &urls(context, node))
         .map_err(|message| Failure::new(Reason::ConfigDrive, message.to_string()))
+}
+
+/// The node with its config drive as it was requested.
+pub(super) fn opened(context: &Context, node: &Node) -> Result<Node, Failure> {
+    let mut node = node.clone();
+    if let Some(drive) = node.deployment.as_mut().and_then(|it| it.spec.config_drive.as_mut()) {
+        *drive = opened_drive(keys(context), drive)
+            .map_err(|error| Failure::new(Reason::SecretNotOpened, error.to_string()))?;
+    }
+    Ok(node)
+}
+
+fn keys(context: &Context) -> Option<&KeyRing> {
+    context.settings.keys.as_ref()
 }
 
 fn urls(context: &Context, node: &Node) -> Vec<String> {

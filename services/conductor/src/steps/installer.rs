@@ -23,7 +23,9 @@ use tokio_util::sync::CancellationToken;
 use super::boot_agent::boot;
 use super::context::{Context, bmc, deployment_of, node_of, observe, read};
 use super::job::{AttemptError, Failure, Job};
-use super::{boot_wait, cached_file, deadline, installer_watch, live_image, read_back};
+use super::{
+    boot_wait, cached_file, config_drive, deadline, installer_watch, live_image, read_back,
+};
 use crate::http::{kickstart, origin};
 
 /// Timeout for downloading a template.
@@ -40,7 +42,7 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
     let Some(base) = &context.settings.http_url else {
         return Err(super::ramdisk::not_served(context, "kickstarts to installers"));
     };
-    let node = node_of(context, job)?;
+    let node = config_drive::opened(context, &*node_of(context, job)?)?;
     let installation = installation_of(deployment_of(context, job)?)?;
     let mut template = template(context, job, &installation).await?;
     let target = read(context, job, |state, node| installer_disk(state, node, &template))??;

@@ -153,9 +153,9 @@ fn add_instance(context: &Context, node: &Node, input: &mut Value) -> Result<(),
         config_drive::encoded(context, node)?.map(|drive| ("configdrive".to_owned(), drive.into())),
     );
     input["deployment"]["config_drive"] = json!(
-        node.deployment
-            .as_ref()
-            .and_then(|it| it.spec.config_drive.clone())
+        config_drive::opened(context, node)?
+            .deployment
+            .and_then(|it| it.spec.config_drive)
             .map(|it| ConfigDrive { files: Vec::new(), ..it })
     );
     input["node"]["instance_info"] = info.into();

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::context::observe;
 use super::context::{Context, bmc, deploy_plan, node_if, read};
 use super::job::{Failure, Job};
-use super::{image, machine, playbook, ramdisk, vacancy};
+use super::{config_drive, image, machine, playbook, ramdisk, vacancy};
 use crate::http::boot_media::Boot;
 use crate::http::boot_part::Part;
 use crate::http::network_boot;
@@ -43,6 +43,11 @@ pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
         machine::observe(context, job).await?;
     }
     check_plan(context, job)?;
+    // The checks below read a deployment's config drive, and a lost key must show now.
+    let node = match deploy_plan(&node) {
+        Some(_) => config_drive::opened(context, &node)?.into(),
+        None => node,
+    };
     playbook::clean::offered(context, &node)?;
     super::network::check(context, job, &node).await?;
     super::first_boot::check(context, job, &node).await?;

@@ -65,6 +65,7 @@ impl Programs for HostPrograms {
             conductors: &[base_url.to_owned()],
             report_urls: &[],
             token: "0000",
+            keys: None,
             silence: Duration::ZERO,
         };
         kickstart::render(node, template, &additions).await

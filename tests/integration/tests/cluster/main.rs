@@ -56,6 +56,7 @@ mod rest_deployments;
 mod restart;
 mod rollout;
 mod safety;
+mod sealed_drives;
 mod secrets;
 mod server_rules;
 mod shares;

@@ -168,7 +168,7 @@ impl Init {
         }
         Err(Failure::refused(message)
             .hint("give --keys with a join.json that was saved after the last key rotation")
-            .hint("if they are lost, --without-keys restores everything but the passwords"))
+            .hint("if they are lost, --without-keys restores all but passwords and sealed drives"))
     }
 
     pub(super) async fn recover(&self, existing: Option<&Membership>) -> Result<Setup, Failure> {

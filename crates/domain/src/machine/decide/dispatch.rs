@@ -36,6 +36,9 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         Body::HandOverNodes { nodes, owner, lessee } => {
             tenure::hand_over::decide(state, nodes, owner.as_deref(), lessee.as_deref(), terms)
         }
+        Body::ResealConfigDrive { holder, node_version, drive } => {
+            super::config_drive::reseal(state, *holder, *node_version, drive)
+        }
         Body::DeleteNode { node, expected_version } => {
             node::delete(state, versioned(state, *node, *expected_version)?)
         }

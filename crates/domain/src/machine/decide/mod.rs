@@ -9,6 +9,7 @@ pub(crate) mod allocation;
 mod chassis;
 mod cluster;
 mod conductor;
+mod config_drive;
 mod decision;
 mod dispatch;
 pub(crate) mod duplicates;

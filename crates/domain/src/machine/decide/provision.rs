@@ -166,9 +166,14 @@ pub(super) fn deploy_in_turn(
     terms: &Terms,
 ) -> Result<Vec<Event>, Refused> {
     check_turn(state, node, verb, spec)?;
-    let spec =
-        &if verb == Verb::Rebuild { inherited(state, node, spec, terms)? } else { spec.clone() };
-    Ok(deploy(state, id, node, verb, id, spec)?)
+    let mut spec = spec.clone();
+    if terms.node_network_data {
+        spec.config_drive.get_or_insert_default().network_data = Some(node.own_network_data()?);
+    }
+    if verb == Verb::Rebuild {
+        spec = inherited(state, node, &spec, terms)?;
+    }
+    Ok(deploy(state, id, node, verb, id, &spec)?)
 }
 
 /// Starts a plan, aborting any plan in progress.

@@ -21,10 +21,10 @@ use crate::model::ids::{
 use crate::model::inspection::InspectionRuleSpec;
 use crate::model::network::{Move, Placement, Vif};
 use crate::model::node::{
-    BootChangeCause, BootMode, BootOnce, Deployment, Disk, Duplicate, EarlyBoot, Fault, Firmware,
-    ImageChecksum, InstallerStatus, Inventory, MachineHealth, MachineModel, ManagementChange,
-    NodeSpec, Plan, PowerCause, PowerState, PowerTarget, ProvisionState, RequestedStep,
-    StagedImage, StepResult, SystemIdentity, Trigger,
+    BootChangeCause, BootMode, BootOnce, ConfigDrive, Deployment, Disk, DriveSlot, Duplicate,
+    EarlyBoot, Fault, Firmware, ImageChecksum, InstallerStatus, Inventory, MachineHealth,
+    MachineModel, ManagementChange, NodeSpec, Plan, PowerCause, PowerState, PowerTarget,
+    ProvisionState, RequestedStep, StagedImage, StepResult, SystemIdentity, Trigger,
 };
 use crate::model::operation::{OperationId, OperationResult, Order};
 use crate::model::order::Terms;
@@ -816,5 +816,19 @@ pub enum Event {
     AllocationsForgotten {
         /// Each allocation's id, with the sequence of its last event.
         allocations: Vec<(AllocationId, u64)>,
+    },
+    /// A recorded config drive of the node was sealed with the newest key.
+    #[serde(rename = "node.config_drive_resealed")]
+    ConfigDriveResealed {
+        /// The deployment that has it.
+        slot: DriveSlot,
+        /// The sealed drive.
+        config_drive: Box<ConfigDrive>,
+    },
+    /// The rollout's config drive was sealed with the newest key.
+    #[serde(rename = "rollout.config_drive_resealed")]
+    RolloutDriveResealed {
+        /// The sealed drive.
+        config_drive: Box<ConfigDrive>,
     },
 }

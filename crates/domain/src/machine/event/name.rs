@@ -140,6 +140,8 @@ names! {
     AllocationExpiryChanged => "allocation.expiry_changed",
     AllocationExpired => "allocation.expired",
     AllocationsForgotten => "cluster.allocations_forgotten",
+    ConfigDriveResealed => "node.config_drive_resealed",
+    RolloutDriveResealed => "rollout.config_drive_resealed",
     StepExtended => "node.step_extended",
     DuplicateChanged => "node.duplicate_changed",
     MachineMoved => "node.machine_moved",

@@ -52,6 +52,9 @@ fn fold_progress(rollout: &mut Rollout, event: &Event, at: Timestamp) {
         plan.nodes.retain(|other| other != node);
         plan.skipped.push(NotDeployed { node: *node, reason: reason.clone() });
     }
+    if let Event::RolloutDriveResealed { config_drive } = event {
+        Arc::make_mut(&mut rollout.spec).deployment.config_drive = Some((**config_drive).clone());
+    }
     if let Event::RolloutStateChanged { standing } = event {
         if *standing == Standing::Running {
             rollout.pardoned = rollout.failures.len();

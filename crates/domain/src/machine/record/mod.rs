@@ -34,7 +34,9 @@ use std::sync::Arc;
 use crate::machine::legacy;
 use crate::model::ids::{NodeId, NodeName};
 use crate::model::network::Attachment;
-use crate::model::node::{Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState};
+use crate::model::node::{
+    ConfigDrive, DriveSlot, Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState,
+};
 use crate::model::{EventHash, FeatureLevel, Timestamp};
 
 pub(crate) use self::agent::AgentBoot;
@@ -126,6 +128,12 @@ impl NodeRecord {
         if change.level >= FeatureLevel::BINDS_ORDERS && parts != *Parts::empty() {
             self.parts = Some(Arc::new(parts));
         }
+    }
+
+    pub(crate) fn set_config_drive(&mut self, slot: DriveSlot, drive: ConfigDrive) {
+        let parts = Arc::make_mut(self.parts.get_or_insert_default());
+        parts.released_view.take();
+        parts.set_config_drive(Arc::make_mut(&mut self.node), slot, drive);
     }
 
     /// Holds the node after a restore, and marks what the machine may no longer have.

@@ -17,7 +17,7 @@ use crate::machine::{Event, Hold, StoredParts, legacy};
 use crate::model::FeatureLevel;
 use crate::model::ids::CommandId;
 use crate::model::network::Attachment;
-use crate::model::node::{Node, PlanKind};
+use crate::model::node::{ConfigDrive, Deployment, DriveSlot, Node, PlanKind};
 
 /// The private parts of a node's record.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -76,6 +76,35 @@ impl Parts {
         [node.deployment.as_deref(), intact, earlier].map(|it| it.map(|it| it.id))
     }
 
+    /// A recorded deployment. Below feature level 8, that of the intact system is not found.
+    pub(crate) fn deployment<'a>(
+        &'a self,
+        node: &'a Node,
+        slot: DriveSlot,
+    ) -> Option<&'a Deployment> {
+        match slot {
+            DriveSlot::Current => node.deployment.as_deref(),
+            DriveSlot::System => self.current.system.former_deployment(),
+            DriveSlot::Earlier => self.inheritance.earlier.as_deref(),
+        }
+    }
+
+    pub(super) fn set_config_drive(
+        &mut self,
+        node: &mut Node,
+        slot: DriveSlot,
+        drive: ConfigDrive,
+    ) {
+        let deployment = match slot {
+            DriveSlot::Current => node.deployment.as_deref_mut(),
+            DriveSlot::System => self.current.system.former_deployment_mut(),
+            DriveSlot::Earlier => self.inheritance.earlier.as_deref_mut(),
+        };
+        if let Some(deployment) = deployment {
+            deployment.spec.config_drive = Some(drive);
+        }
+    }
+
     pub(super) fn fold(&mut self, node: &mut Node, change: &NodeChange<'_>) {
         if is_legacy(change.level) {
             self.tenancy.fold(node, self.legacy.previous_deployment(), change);
@@ -119,6 +148,9 @@ impl Parts {
         self.work.fold(node, change);
         match change.event() {
             Event::NodeAllocated { allocation } => node.allocation = Some(*allocation),
+            Event::ConfigDriveResealed { slot, config_drive } => {
+                self.set_config_drive(node, *slot, ConfigDrive::clone(config_drive));
+            }
             Event::NodeReturned {} => node.allocation = None,
             Event::NodeUpdated { name, spec } => {
                 node.name.clone_from(name);

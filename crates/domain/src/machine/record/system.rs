@@ -120,6 +120,26 @@ impl System {
         Some((deployment, digest.as_ref()))
     }
 
+    /// The deployment of the intact system, unless that is the node's.
+    pub(super) fn former_deployment(&self) -> Option<&Deployment> {
+        match &self.installed()?.deployment {
+            Origin::Own => None,
+            Origin::Previous(deployment, _) | Origin::Abandoned(deployment) => Some(deployment),
+        }
+    }
+
+    pub(super) fn former_deployment_mut(&mut self) -> Option<&mut Deployment> {
+        let installed = match self {
+            Self::Running(it) | Self::Stopped(it) | Self::Returning(it) => it,
+            Self::Restored(system) => return system.former_deployment_mut(),
+            Self::Empty(_) | Self::Overwriting { .. } => return None,
+        };
+        match &mut installed.deployment {
+            Origin::Own => None,
+            Origin::Previous(deployment, _) | Origin::Abandoned(deployment) => Some(deployment),
+        }
+    }
+
     /// Whether the node's order replaces or removes a system.
     pub(crate) fn is_replaced(&self) -> bool {
         self.previous().is_some() || matches!(self.recorded(), Self::Overwriting { .. })

@@ -1,5 +1,6 @@
 //! The replicated state, and the one way to change it.
 
+mod config_drives;
 mod nodes;
 mod part;
 mod stored;

@@ -47,7 +47,8 @@ impl ConfigDrive {
     pub(super) fn check(&self) -> Result<(), Invalid> {
         let files_bytes = self.files.iter().map(|file| file.file_content.len() / 4 * 3).sum();
         let size_bytes = self.documents_bytes().max(files_bytes);
-        if size_bytes > CONFIG_DRIVE_BYTES_MAX {
+        // Sealing makes a drive larger, after its size was checked.
+        if size_bytes > CONFIG_DRIVE_BYTES_MAX && !self.has_sealed_parts() {
             return Err(Invalid::new(
                 "config_drive",
                 &format!("{size_bytes} bytes"),

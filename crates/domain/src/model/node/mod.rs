@@ -12,6 +12,7 @@ mod deployment;
 mod derived;
 mod disk_hint;
 mod disk_policy;
+mod drive_secrets;
 mod failure;
 mod feature_level;
 mod firmware;
@@ -68,6 +69,7 @@ pub use deployment::{
 };
 pub use disk_hint::DiskHints;
 pub use disk_policy::DiskPolicy;
+pub use drive_secrets::{DriveHolder, DriveSlot};
 pub use firmware::{Firmware, FirmwareComponent, FirmwareImage, FirmwareStep};
 pub use firmware_expectation::FirmwareExpectation;
 pub use hardware_type::HardwareType;
@@ -354,6 +356,18 @@ impl Node {
             Some(it) => it.check_disks(&spec.root_device, self.inventory.as_deref()),
             None => Ok(()),
         }
+    }
+
+    /// The node's `network_data`, for its config drive.
+    ///
+    /// # Errors
+    /// [`Invalid`] if it has none.
+    pub fn own_network_data(&self) -> Result<JsonMap, Invalid> {
+        if self.spec.network_data.is_empty() {
+            let reason = format!("is given, but node {} has no network_data; set it", self.label());
+            return Err(Invalid::new("node_network_data", "true", reason));
+        }
+        Ok(self.spec.network_data.clone())
     }
 
     /// The deployment that starts when the cleaning in progress ends.

@@ -65,6 +65,9 @@ pub struct Terms {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]
     pub automatic_lessee: Option<bool>,
+    /// From feature level 8, whether the config drive gets the `network_data` of each node.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub node_network_data: bool,
 }
 
 /// A condition on the allocation of an order's node.

@@ -184,6 +184,8 @@ settings! {
     TRANSFER_TIMEOUT<u64>: "agent.transfer_timeout_seconds" = "600", Kind::Number(1, 86_400);
     /// Whether serial consoles are recorded while an agent or installer runs.
     RECORD_CONSOLES<bool>: "record_consoles" = "false", Kind::Boolean;
+    /// Whether config drives are sealed before they are stored, as BMC passwords are.
+    SEAL_CONFIG_DRIVES<bool>: "seal_config_drives" = "false", Kind::Boolean;
     /// Whether nodes without `driver_info.observe_only` are only read, and refuse orders.
     OBSERVE_ONLY<bool>: "observe_only" = "false", Kind::Boolean;
     /// Whether a flapping BMC's reading is recorded only once it is stable.
@@ -283,8 +285,8 @@ pub const NEEDING_LEVEL_7: [&str; 10] = [
 ];
 
 /// The settings that services below feature level 8 would ignore.
-pub const NEEDING_LEVEL_8: [&str; 3] =
-    [PROJECT_HARDWARE.name, RESERVED_SLOTS.name, AUTOMATIC_LESSEE.name];
+pub const NEEDING_LEVEL_8: [&str; 4] =
+    [PROJECT_HARDWARE.name, RESERVED_SLOTS.name, AUTOMATIC_LESSEE.name, SEAL_CONFIG_DRIVES.name];
 
 /// The settings that bound a host's storage. A new site gets them, and `doctor` recommends them to
 /// an older one.

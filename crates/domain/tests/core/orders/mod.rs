@@ -3,6 +3,7 @@
 
 mod allocations;
 mod comparison;
+pub(crate) mod config_drives;
 mod derived;
 mod holders;
 mod inheritance;

@@ -2,7 +2,7 @@
 
 use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, ImageChecksum, Node};
 use bessemer_domain::model::order::{Content, Terms};
-use bessemer_domain::queries::warnings::of_network;
+use bessemer_domain::queries::warnings::{of_network, of_network_cards};
 use bessemer_domain::{FeatureLevel, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::ApiError;
@@ -106,7 +106,12 @@ impl Api {
         pinned: Pinned,
         terms: &mut Terms,
     ) -> Result<(), ApiError> {
-        let warnings = config_drive::warning(spec).await.into_iter().chain(of_network(spec, nodes));
+        let of_network = if terms.node_network_data {
+            None
+        } else {
+            of_network(spec, nodes).or_else(|| of_network_cards(&self.ledger.state(), spec, nodes))
+        };
+        let warnings = config_drive::warning(spec).await.into_iter().chain(of_network);
         terms.first_boot_warning =
             warnings.reduce(|first, second| format!("{first}. Also, {second}"));
         let Some(image) = spec.image.as_ref().filter(|_| pinned != Pinned::None) else {

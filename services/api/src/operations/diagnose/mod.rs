@@ -3,6 +3,7 @@
 pub(crate) mod causes;
 mod cleaning;
 mod clocks;
+mod config_drives;
 mod events;
 mod examine;
 mod isolation;
@@ -89,6 +90,7 @@ impl Api {
         } else {
             Vec::new()
         });
+        findings.extend(config_drives::finding(&state, self.keys.is_some()).filter(|_| sees_all));
         findings.extend([problems, site.findings(), keys::findings(&seen)].concat());
         if !has_quorum {
             findings.iter_mut().for_each(Finding::mark_stale);

@@ -47,7 +47,9 @@ impl Api {
             request.deployment.ok_or_else(|| Invalid::new("deployment", "", "is required"))?;
         let state = self.state(Freshness::Latest).await?;
         let project = requester.who.project();
-        let node = request.node.parse::<NodeReference>()?.find_for(project, &state)?;
+        let reference: NodeReference = request.node.parse()?;
+        let state = self.with_open_drives(&state, reference.find_for(project, &state)?.id);
+        let node = reference.find_for(project, &state)?;
         project::check_own_deployment(project, &state, node)?;
         // The node's default may have changed since the same source was deployed.
         let running = state.system(node).filter(|it| !it.is_adopted).map(|it| it.deployment);

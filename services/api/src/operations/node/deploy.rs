@@ -17,6 +17,7 @@ use bessemer_wire::{ApiError, source_request};
 use super::order::Target;
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
+use crate::operations::deployment::network_data;
 use crate::operations::deployment::pipeline::{Pinned, Purpose};
 use crate::operations::deployment::preflight::refusal;
 use crate::operations::deployment::rebuild::{
@@ -118,6 +119,29 @@ impl Api {
     pub(super) async fn deployment(
         &self,
         target: Target<'_>,
+        intent: Intent,
+        mut request: v1::DeployNodeRequest,
+        terms: &mut Terms,
+        warnings: &mut Vec<String>,
+    ) -> Result<CommandBody, ApiError> {
+        let state = &self.with_open_drives(target.state, target.node.id);
+        let node = state.node(target.node.id).unwrap_or(target.node);
+        if std::mem::take(&mut terms.node_network_data) {
+            let view = project::View::new(target.requester.who.project(), state, node);
+            network_data::add(state, &view.node_with_settings(), &mut request.deployment)?;
+        }
+        let leases_instances = state.site().setting(AUTOMATIC_LESSEE) == Some(true);
+        if leases_instances && intent == Intent::Deploy && !target.requester.expects_ironic {
+            terms.automatic_lessee = state.labels_writes().then_some(false);
+        }
+        let target = Target { state, node, ..target };
+        Box::pin(self.deployment_command(target, intent, request, terms, warnings)).await
+    }
+
+    /// [`Self::deployment`], on a state without sealed config drives.
+    async fn deployment_command(
+        &self,
+        target: Target<'_>,
         mut intent: Intent,
         request: v1::DeployNodeRequest,
         terms: &mut Terms,
@@ -133,10 +157,6 @@ impl Api {
             // It replaces a system, but reads the image's source again as any deployment does.
             intent = Intent::Rebuild;
             terms.reset.insert(Part::Content);
-        }
-        let leases_instances = state.site().setting(AUTOMATIC_LESSEE) == Some(true);
-        if leases_instances && intent == Intent::Deploy && !is_rest {
-            terms.automatic_lessee = state.labels_writes().then_some(false);
         }
         if intent == Intent::Rebuild {
             warnings.extend(reset_hidden_parts(project, state, node, given.as_ref(), terms)?);
@@ -195,6 +215,9 @@ impl Api {
         }
         let body = command(state, intent, node, expected(request.version), spec.clone())?;
         let Some(spec) = spec.or_else(|| state.repeated_request(node)) else { return Ok(body) };
+        if let Some(drive) = spec.config_drive.as_ref().filter(|_| !is_rest) {
+            self.check_drive_opens(drive)?;
+        }
         warnings.extend(rebuild.iter().flat_map(|it| it.warnings(requested.as_ref(), &spec)));
         warnings.extend(of_installer_disk(state, node, &spec));
         let is_open = needs_digest && terms.content == Content::default();

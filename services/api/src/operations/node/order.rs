@@ -222,6 +222,13 @@ pub(super) fn parse(
         return Err(Invalid::new("action.command_id", "", "belongs in the order itself"));
     }
     let mut terms = reset_terms(&order.reset, matches!(action, Action::Rebuild(_)))?;
+    terms.node_network_data = order.node_network_data;
+    let deploys =
+        matches!(action, Action::Deploy(_) | Action::ProvideAndDeploy(_) | Action::Rebuild(_));
+    if terms.node_network_data && !deploys {
+        let reason = "applies only to a deployment or a rebuild; omit it";
+        return Err(Invalid::new("node_network_data", "true", reason));
+    }
     terms.expected = (!order.expected_facts.is_empty()).then(|| order.expected_facts.join(","));
     let field = if order.allocation.is_empty() { "unallocated" } else { "allocation" };
     let member = group_member(requester, state, &order.allocation, &action);

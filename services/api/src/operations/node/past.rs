@@ -62,8 +62,7 @@ impl Api {
         records.sort_by_key(|record| record.revision);
         let past = State::of_subjects(&records);
         let Some(node) = past.node(node) else { return Ok(None) };
-        let mut message =
-            bessemer_wire::node::to_proto(&past, &View::new(project, &past, node).node());
+        let mut message = self.node_to_proto(&past, &View::new(project, &past, node).node());
         let status = message.status.get_or_insert_default();
         status.waiting_on = None;
         status.can_revert = false;
@@ -126,8 +125,7 @@ impl Api {
             )
             .into());
         }
-        let mut message =
-            bessemer_wire::node::to_proto(&past, &View::new(reader, &past, node).node());
+        let mut message = self.node_to_proto(&past, &View::new(reader, &past, node).node());
         if !knows_conductors && let Some(status) = &mut message.status {
             (status.conductor, status.waiting_on) = (String::new(), None);
         }

@@ -65,6 +65,9 @@ impl Api {
             }
         }
         self.check_settings(Site::clone(&*self.latest_site().await?), &values)?;
+        self.check_sealing(
+            values.get(settings::SEAL_CONFIG_DRIVES.name).and_then(Option::as_deref),
+        )?;
         if let Some(Some(range)) = values.get(settings::BOOT_RANGE.name)
             && range != settings::OFF
         {

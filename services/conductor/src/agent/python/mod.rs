@@ -22,6 +22,7 @@ use tonic::{Request, Response, Status};
 use self::commands::Commands;
 use self::session::Host;
 use super::sessions::Sessions;
+use crate::http::config_drives::DriveSettings;
 
 /// How long an inventory may take to be recorded; the agent gives up after 30 s.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(20);
@@ -35,8 +36,8 @@ pub(crate) struct PythonAgents {
 }
 
 impl PythonAgents {
-    pub(crate) fn new(sessions: Sessions, http_url: Option<String>) -> Self {
-        Self { host: Arc::new(Host { sessions, http_url }), by_node: Mutex::default() }
+    pub(crate) fn new(sessions: Sessions, drives: DriveSettings) -> Self {
+        Self { host: Arc::new(Host { sessions, drives }), by_node: Mutex::default() }
     }
 }
 

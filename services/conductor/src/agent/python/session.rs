@@ -27,6 +27,7 @@ use super::commands::{CommandError, Commands};
 use super::work::{self, Refusal};
 use crate::agent::sessions::PYTHON_AGENT;
 use crate::cluster::replica::Replica;
+use crate::http::config_drives::DriveSettings;
 
 /// Pause before a session is opened again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -41,7 +42,7 @@ const FAILED_PROBES_MAX: u32 = 3;
 /// The conductor in which the adapters run.
 pub(super) struct Host {
     pub(super) sessions: crate::agent::sessions::Sessions,
-    pub(super) http_url: Option<String>,
+    pub(super) drives: DriveSettings,
 }
 
 /// Runs until the agent is gone or replaced, or another conductor has its node.
@@ -118,7 +119,7 @@ fn hello(node: NodeId, token: &str) -> AgentHello {
 async fn hold_sessions(host: &Host, node: NodeId, hello: AgentHello, commands: Option<Commands>) {
     let mut sessions = Sessions::new(
         PythonAgent {
-            http_url: host.http_url.clone(),
+            drives: host.drives.clone(),
             replica: host.sessions.cluster.replica.clone(),
             node,
             commands,
@@ -194,7 +195,7 @@ fn offered_step(step: &Value) -> Option<OfferedStep> {
 
 /// The session's backend for an ironic-python-agent.
 struct PythonAgent {
-    http_url: Option<String>,
+    drives: DriveSettings,
     replica: Replica,
     node: NodeId,
     /// `None` until the agent has reported its callback URL.
@@ -215,11 +216,12 @@ impl Agent for PythonAgent {
         let step = step_of(wanted.task.as_ref());
         tracing::info!(node.id = %self.node, task.id = wanted.task_id, step, "sent to ironic-python-agent");
         let (replica, node, commands) = (self.replica.clone(), self.node, self.commands.clone());
-        let (task, http_url) = (wanted.task, self.http_url.clone());
+        let task = wanted.task;
+        let drives = self.drives.clone();
         let work = tokio::spawn(async move {
             let message = "ironic-python-agent has not reported its callback URL yet".to_owned();
             let commands = commands.ok_or(Refusal { reason: Reason::AgentSilent, message })?;
-            work::perform(&replica, http_url.as_deref(), node, &commands, task).await
+            work::perform(&replica, &drives, node, &commands, task).await
         });
         CommandTask { task_id: wanted.task_id, step, work }
     }

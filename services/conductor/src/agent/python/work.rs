@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use super::commands::{CommandError, Commands};
 use crate::cluster::replica::Replica;
 use crate::http::boot_report::report_urls;
-use crate::http::config_drives::encoded_config_drive;
+use crate::http::config_drives::{DriveSettings, encoded_config_drive};
 
 /// Steps in which the agent writes to disks that `skip_block_devices` names.
 const STEPS_IGNORING_SKIPPED_DISKS: [&str; 4] =
@@ -60,7 +60,7 @@ pub(super) fn node_and_ports(replica: &Replica, node: NodeId) -> Value {
 /// Runs a task on the agent.
 pub(super) async fn perform(
     replica: &Replica,
-    http_url: Option<&str>,
+    drives: &DriveSettings,
     node: NodeId,
     commands: &Commands,
     task: Option<Task>,
@@ -68,7 +68,8 @@ pub(super) async fn perform(
     let done = match task {
         Some(Task::WriteImage(task)) => {
             let image = image_info(replica, node, &task)?;
-            let params = json!({ "image_info": image, "configdrive": config_drive(replica, http_url, node)? });
+            let params =
+                json!({ "image_info": image, "configdrive": config_drive(replica, drives, node)? });
             // The agent takes the root device hints from the node that it has got last, which may
             // have been for the cleaning before this deployment.
             commands.run("deploy.get_deploy_steps", node_and_ports(replica, node)).await?;
@@ -124,7 +125,7 @@ pub(super) async fn perform(
                     .is_some_and(|plan| plan.kind == PlanKind::Deploy)
             });
             let result = if deploys {
-                deploy_step(replica, http_url, node, commands, &task.step, args).await?["deploy_result"]
+                deploy_step(replica, drives, node, commands, &task.step, args).await?["deploy_result"]
                     .take()
             } else {
                 step(replica, node, commands, &task.step, args).await?["clean_result"].take()
@@ -160,7 +161,7 @@ async fn step(
 /// image.
 async fn deploy_step(
     replica: &Replica,
-    http_url: Option<&str>,
+    drives: &DriveSettings,
     node: NodeId,
     commands: &Commands,
     name: &str,
@@ -169,7 +170,7 @@ async fn deploy_step(
     let mut params = node_and_ports(replica, node);
     params["node"]["instance_info"] =
         replica.look(|state| state.node(node).map(instance_info).unwrap_or_default()).into();
-    params["node"]["instance_info"]["configdrive"] = config_drive(replica, http_url, node)?.into();
+    params["node"]["instance_info"]["configdrive"] = config_drive(replica, drives, node)?.into();
     params["step"] = json!({ "interface": "deploy", "step": name, "args": args, "priority": 1 });
     Ok(commands.run("deploy.execute_deploy_step", params).await?)
 }
@@ -255,14 +256,15 @@ fn deployment(replica: &Replica, node: NodeId) -> Result<Deployment, Refusal> {
 /// The deployment's config drive as Ironic sends it: an ISO, gzipped and in base64.
 fn config_drive(
     replica: &Replica,
-    http_url: Option<&str>,
+    drives: &DriveSettings,
     node: NodeId,
 ) -> Result<Option<String>, Refusal> {
     let failed = |message| Refusal { reason: Reason::ConfigDrive, message };
     let Some(node) = replica.look(|state| state.node(node).cloned()) else { return Ok(None) };
     encoded_config_drive(
+        drives.keys.as_ref(),
         &node,
-        &report_urls(replica, &node, &replica.url_secrets(node.id), http_url),
+        &report_urls(replica, &node, &replica.url_secrets(node.id), drives.http_url.as_deref()),
     )
     .map_err(|it| failed(it.to_string()))
 }

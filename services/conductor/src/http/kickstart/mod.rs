@@ -18,6 +18,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{InstallSource, Installation, KernelAndRamdisk, Node};
+use bessemer_secrets::KeyRing;
 use serde_json::{Value, json};
 
 use self::reports::Reports;
@@ -46,6 +47,7 @@ pub(crate) struct Additions<'a> {
     pub(crate) report_urls: &'a [String],
     /// The installer's token.
     pub(crate) token: &'a str,
+    pub(crate) keys: Option<&'a KeyRing>,
     /// The time after which the conductor gives an agent up.
     pub(crate) silence: Duration,
 }
@@ -194,7 +196,7 @@ fn variables(
 
 /// Puts the config drive where cloud-init finds it; there is no agent to write it.
 fn seed(node: &Node, additions: &Additions<'_>) -> Result<String, KickstartError> {
-    let Some(drive) = config_drive_files(node, additions.report_urls) else {
+    let Some(drive) = config_drive_files(additions.keys, node, additions.report_urls) else {
         return Ok(String::new());
     };
     let mut script = "\n%post\numask 077\n".to_owned();

@@ -14,6 +14,7 @@ use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{
     Deployment, INSTALLER_MESSAGE_CHARACTERS_MAX, InstallerStatus, Node, names_image_file,
 };
+use bessemer_secrets::KeyRing;
 use bytes::Bytes;
 use http::StatusCode;
 use serde::Deserialize;
@@ -35,6 +36,7 @@ pub(crate) struct KickstartServer {
     directory: Directory,
     boots: Boots,
     base_url: String,
+    keys: Option<KeyRing>,
     /// The time after which the conductor gives an agent up.
     silence: Duration,
     /// The tokens issued here, kept until their installers start, so that a retry after a lost
@@ -93,10 +95,11 @@ impl KickstartServer {
         directory: Directory,
         boots: Boots,
         base_url: &str,
+        keys: Option<KeyRing>,
         silence: Duration,
     ) -> Self {
         let base_url = base_url.to_owned();
-        Self { cluster, directory, boots, base_url, silence, tokens: Mutex::default() }
+        Self { cluster, directory, boots, base_url, keys, silence, tokens: Mutex::default() }
     }
 
     pub(crate) fn router(self) -> Router {
@@ -118,6 +121,7 @@ impl KickstartServer {
             conductors: &conductor_urls(replica, &node, Some(&self.base_url)),
             report_urls: &report_urls(replica, &node, &secrets, Some(&self.base_url)),
             token: &token,
+            keys: self.keys.as_ref(),
             silence: self.silence,
         };
         let text = super::render(&node, &template.unwrap_or_default(), &additions).await;

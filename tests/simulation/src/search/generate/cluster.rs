@@ -7,6 +7,7 @@ use std::time::Duration;
 use bessemer_domain::model::cleaning::CleaningPolicy;
 use bessemer_domain::model::conductor::{PublishTarget, Registration};
 use bessemer_domain::model::ids::{ClusterId, ConductorId, Incarnation};
+use bessemer_domain::model::node::{DriveHolder, DriveSlot};
 use bessemer_domain::model::site::{Credential, Grant, HostState, Phase, Service, SiteCommand};
 use bessemer_domain::{CommandBody, FeatureLevel};
 
@@ -138,6 +139,16 @@ pub(super) fn record_image_digest(run: &mut Run) {
         image: image.id,
         algorithm: image.raw_hash_algo,
     });
+}
+
+/// Sends a recorded drive back. The search has no keys, and its oracles read the drives.
+pub(super) fn reseal_config_drive(run: &mut Run) {
+    let node = run.node_id();
+    let slot = [DriveSlot::Current, DriveSlot::System, DriveSlot::Earlier][run.rng.usize(..3)];
+    let holder = DriveHolder::Node(node, slot);
+    let drive = Box::new(run.state.config_drive(holder).cloned().unwrap_or_default());
+    let node_version = run.state.node(node).map_or(0, |it| it.version);
+    run.report(CommandBody::ResealConfigDrive { holder, node_version, drive });
 }
 
 pub(super) fn release_holds(run: &mut Run) {

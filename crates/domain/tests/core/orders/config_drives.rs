@@ -1,0 +1,122 @@
+//! Sealed config drives, and a rollout that gives each node its own network data.
+
+use bessemer_domain::model::node::{ConfigDrive, DriveHolder, DriveSlot, FieldChange, Verb};
+use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::rollout::RolloutSpec;
+use bessemer_domain::queries::warnings::of_network_cards;
+use bessemer_domain::{FeatureLevel, Outcome, Rejection};
+
+use super::*;
+use crate::rollouts;
+
+/// The core opens no part, so any text will do as a ciphertext.
+fn sealed(key: &str, part: &str) -> ConfigDrive {
+    let text = format!("sealed:v1:{key}:AAAA");
+    let mut drive = json!({"meta_data": {}});
+    drive[part] = if part == "user_data" { text.into() } else { json!({ "sealed": text }) };
+    serde_json::from_value(drive).unwrap()
+}
+
+fn with_drive(drive: ConfigDrive) -> DeploymentSpec {
+    DeploymentSpec { config_drive: Some(drive), ..image("os") }
+}
+
+fn reseal(world: &mut World, holder: DriveHolder, node_version: u64) -> Outcome {
+    let mut drive = Box::new(world.state.config_drive(holder).unwrap().clone());
+    drive.change_private_parts(|_, part| *part = "sealed:v1:new:AAAA".into());
+    world.send(CommandBody::ResealConfigDrive { holder, node_version, drive })
+}
+
+fn reseal_all(world: &mut World) {
+    let holders: Vec<_> = world.state.config_drives().map(|(holder, _)| holder).collect();
+    for holder in holders {
+        let version = world.node().version;
+        reseal(world, holder, version).unwrap();
+    }
+}
+
+fn has_old_key(world: &World) -> bool {
+    serde_json::to_string(&world.state).unwrap().contains("sealed:v1:old:")
+}
+
+fn start_rollout(world: &mut World, deployment: DeploymentSpec, terms: Terms) {
+    let spec = Box::new(RolloutSpec { verb: Verb::Rebuild, deployment, ..rollouts::spec(1, 1, 0) });
+    let nodes = vec![world.subject];
+    let body =
+        CommandBody::CreateRollout { rollout: rollouts::id(1), spec, nodes, image_bytes: None };
+    world.expect(body.with_terms(terms, FeatureLevel::SUPPORTED));
+}
+
+/// A rollout replaces the user data, and all drives are resealed before it has written.
+pub(crate) fn scenario() -> World {
+    let mut world = active(with_drive(sealed("old", "vendor_data")));
+    start_rollout(&mut world, with_drive(sealed("old", "user_data")), Terms::default());
+    reseal_all(&mut world);
+    world
+}
+
+#[test]
+fn rollout_merges_sealed_drives_and_rotation_reaches_each_copy() {
+    let mut world = scenario();
+    let drive = world.node().deployment.as_ref().unwrap().spec.config_drive.clone().unwrap();
+    assert!(drive.user_data.is_some() && drive.vendor_data.is_some(), "{drive:?}");
+    assert_eq!(world.state.config_drives().count(), 3);
+    assert!(!has_old_key(&world));
+    world.settle();
+    assert_eq!(world.node().provision.state, ProvisionState::Active);
+}
+
+#[test]
+fn rotation_reaches_the_drive_of_an_overwritten_system() {
+    let mut world = active(with_drive(sealed("old", "user_data")));
+    rebuild(&mut world, image("new"));
+    world.begin(Step::WriteImage);
+    fail(&mut world);
+    let earlier = DriveHolder::Node(world.subject, DriveSlot::Earlier);
+    assert!(world.state.config_drive(earlier).is_some());
+    reseal_all(&mut world);
+    assert!(!has_old_key(&world));
+}
+
+#[test]
+fn drive_of_a_later_deployment_is_not_replaced() {
+    let mut world = active(with_drive(sealed("old", "user_data")));
+    let version = world.node().version;
+    rebuild(&mut world, with_drive(sealed("old", "vendor_data")));
+    let holder = DriveHolder::Node(world.subject, DriveSlot::Current);
+    let refused = reseal(&mut world, holder, version).unwrap_err();
+    assert!(matches!(refused, Rejection::VersionConflict { .. }), "{refused}");
+}
+
+fn network_data(address: &str) -> serde_json::Map<String, serde_json::Value> {
+    let link = json!({"id": "a", "type": "phy", "ethernet_mac_address": address});
+    json!({"links": [link], "networks": []}).as_object().unwrap().clone()
+}
+
+#[test]
+fn rollout_gives_a_node_its_own_network_data() {
+    let mut world = active(image("os"));
+    let own = network_data("52:54:00:00:00:01");
+    world.update(FieldChange::NetworkData(own.clone())).unwrap();
+    let mut terms = Terms::default();
+    terms.node_network_data = true;
+    start_rollout(&mut world, image("new"), terms);
+    let drive = world.node().deployment.as_ref().unwrap().spec.config_drive.clone().unwrap();
+    assert_eq!(drive.network_data, Some(own));
+}
+
+#[test]
+fn network_data_for_another_machine_is_reported() {
+    let world = active(image("os"));
+    let mut node = world.node().clone();
+    let card = serde_json::from_value(json!({"mac_address": "52:54:00:00:00:01"})).unwrap();
+    let mut inventory = crate::world::inventory(8 << 30);
+    inventory.interfaces = vec![card];
+    node.inventory = Some(inventory.into());
+    for (address, is_reported) in [("52:54:00:00:00:01", false), ("52:54:00:00:00:02", true)] {
+        let network_data = Some(network_data(address));
+        let spec = with_drive(ConfigDrive { network_data, ..ConfigDrive::default() });
+        let warning = of_network_cards(&world.state, &spec, &[&node]);
+        assert_eq!(warning.is_some_and(|it| it.contains(address)), is_reported);
+    }
+}
