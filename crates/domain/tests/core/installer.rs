@@ -2,7 +2,9 @@
 //! may use.
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::node::{InstallerStatus, Inventory, ProvisionState, Step, StepReport};
+use bessemer_domain::model::node::{
+    DeployInterface, DeploymentSpec, InstallerStatus, Inventory, ProvisionState, Step, StepReport,
+};
 use bessemer_domain::{CommandBody, Outcome, Rejection};
 
 use crate::world::{World, anaconda, inventory, ipmi_node_id};
@@ -88,4 +90,21 @@ fn older_levels_require_root_device_with_several_disks() {
     let mut spec = anaconda();
     spec.root_device = [("name".to_owned(), "/dev/sdb".to_owned())].into();
     world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+}
+
+#[test]
+fn older_levels_check_an_installers_hints_in_the_released_order() {
+    let refused_field = |change: fn(&mut DeploymentSpec)| {
+        let mut spec = anaconda();
+        spec.root_device = [("serial".to_owned(), "A".to_owned())].into();
+        change(&mut spec);
+        let refused = World::with_ipmi().verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap_err();
+        let Rejection::Invalid(invalid) = refused else { panic!("{refused}") };
+        invalid.field
+    };
+    assert_eq!(refused_field(|_| {}), "deployment.root_device.serial");
+    let direct = refused_field(|it| it.deploy_interface = DeployInterface::Direct);
+    assert_eq!(direct, "deployment.image");
+    let with_iso = refused_field(|it| it.boot_iso = Some("http://images/live.iso".to_owned()));
+    assert_eq!(with_iso, "deployment.boot_iso");
 }

@@ -80,9 +80,7 @@ pub(crate) fn plan(
     image_bytes: Option<u64>,
     terms: &Terms,
 ) -> Result<RolloutPlan, Rejection> {
-    spec.check().map_err(|invalid| invalid.under("spec"))?;
-    let hints = spec.deployment.check_installer_hints(state.feature_level);
-    hints.map_err(|invalid| invalid.under("spec.deployment"))?;
+    spec.check_at(state.feature_level).map_err(|invalid| invalid.under("spec"))?;
     if nodes.len() > NODES_MAX {
         let reason = format!("are more than {NODES_MAX}");
         return Err(Invalid::new("nodes", &nodes.len().to_string(), reason).into());

@@ -335,9 +335,7 @@ impl Node {
         level: FeatureLevel,
         spec: &DeploymentSpec,
     ) -> Result<(), Invalid> {
-        let resolved = spec.on(&self.spec)?;
-        resolved.check_installer_hints(level)?;
-        resolved.check()?;
+        spec.on(&self.spec)?.check_at(level)?;
         self.check_fit(level, spec)
     }
 

@@ -32,7 +32,14 @@ impl DeploymentSpec {
     /// [`Invalid`] if the deploy interface does not support the request, the agent cannot download
     /// the image from the requested download source, or the config drive is too large.
     pub fn check(&self) -> Result<(), Invalid> {
+        self.check_at(FeatureLevel::SUPPORTED)
+    }
+
+    /// Like [`Self::check`], by the rules of the given feature level. Rejections are stored, so the
+    /// order of the checks is fixed.
+    pub(crate) fn check_at(&self, level: FeatureLevel) -> Result<(), Invalid> {
         self.check_content()?;
+        self.check_installer_hints(level)?;
         self.check_boot_timeout()?;
         self.check_steps(self.detected_interface())?;
         self.config_drive.as_ref().map_or(Ok(()), ConfigDrive::check)
@@ -255,8 +262,10 @@ impl DeploymentSpec {
     }
 
     /// Below feature level 8, an installer gets the text of a hint, so that must be a disk's name.
-    pub(crate) fn check_installer_hints(&self, level: FeatureLevel) -> Result<(), Invalid> {
-        if self.installation.is_none() || level >= FeatureLevel::PLANS_INSTALLATIONS {
+    fn check_installer_hints(&self, level: FeatureLevel) -> Result<(), Invalid> {
+        if self.deploy_interface != DeployInterface::Anaconda
+            || level >= FeatureLevel::PLANS_INSTALLATIONS
+        {
             return Ok(());
         }
         kickstart_disk(&self.root_device).map(drop)

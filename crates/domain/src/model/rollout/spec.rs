@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Invalid;
 use crate::model::ids::NodeName;
 use crate::model::node::{DeploymentSpec, Node, Verb, check_boot_url};
+use crate::model::{FeatureLevel, Invalid};
 
 /// The maximum number of machines in one rollout.
 pub const NODES_MAX: usize = 10_000;
@@ -84,12 +84,17 @@ impl RolloutSpec {
     /// # Errors
     /// [`Invalid`] with the field's path from `spec`.
     pub fn check(&self) -> Result<(), Invalid> {
+        self.check_at(FeatureLevel::SUPPORTED)
+    }
+
+    /// Like [`Self::check`], by the rules of the given feature level.
+    pub(crate) fn check_at(&self, level: FeatureLevel) -> Result<(), Invalid> {
         if ![Verb::Deploy, Verb::Rebuild].contains(&self.verb) {
             return Err(Invalid::new("verb", self.verb.as_str(), "is neither deploy nor rebuild"));
         }
         self.limits.check()?;
         self.health_check.iter().try_for_each(HealthCheck::check)?;
-        self.deployment.check().map_err(|invalid| invalid.under("deployment"))
+        self.deployment.check_at(level).map_err(|invalid| invalid.under("deployment"))
     }
 }
 
