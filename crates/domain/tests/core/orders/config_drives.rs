@@ -88,6 +88,19 @@ fn drive_of_a_later_deployment_is_not_replaced() {
     assert!(matches!(refused, Rejection::VersionConflict { .. }), "{refused}");
 }
 
+#[test]
+fn drive_is_not_resealed_below_level_8() {
+    let mut world = World::available();
+    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(7) });
+    let spec = Box::new(with_drive(sealed("old", "user_data")));
+    world.verb(ProvisionVerb::Deploy(spec)).unwrap();
+    let holder = DriveHolder::Node(world.subject, DriveSlot::Current);
+    let version = world.node().version;
+    let refused = reseal(&mut world, holder, version).unwrap_err();
+    assert!(refused.to_string().contains("feature level 8"), "{refused}");
+    assert!(has_old_key(&world));
+}
+
 fn network_data(address: &str) -> serde_json::Map<String, serde_json::Value> {
     let link = json!({"id": "a", "type": "phy", "ethernet_mac_address": address});
     json!({"links": [link], "networks": []}).as_object().unwrap().clone()

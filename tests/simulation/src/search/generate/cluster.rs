@@ -141,14 +141,17 @@ pub(super) fn record_image_digest(run: &mut Run) {
     });
 }
 
-/// Sends a recorded drive back. The search has no keys, and its oracles read the drives.
+/// Sends a recorded drive back. The search has no keys, and its oracles read the drives. The
+/// cores of releases cannot read the command.
 pub(super) fn reseal_config_drive(run: &mut Run) {
     let node = run.node_id();
     let slot = [DriveSlot::Current, DriveSlot::System, DriveSlot::Earlier][run.rng.usize(..3)];
     let holder = DriveHolder::Node(node, slot);
     let drive = Box::new(run.state.config_drive(holder).cloned().unwrap_or_default());
     let node_version = run.state.node(node).map_or(0, |it| it.version);
-    run.report(CommandBody::ResealConfigDrive { holder, node_version, drive });
+    if run.state.feature_level() >= FeatureLevel::SEALS_CONFIG_DRIVES {
+        run.report(CommandBody::ResealConfigDrive { holder, node_version, drive });
+    }
 }
 
 pub(super) fn release_holds(run: &mut Run) {
