@@ -90,7 +90,7 @@ impl Inheritance {
                     self.preserves_ephemeral = false;
                 } else if deploys && *trigger == Trigger::Done {
                     self.separate(tenures, own);
-                    self.carry_through(reset, own);
+                    self.carry_through(change.level, reset, own);
                 }
             }
             // The attempt's disk has lost its data, and another one may still hold some.
@@ -122,8 +122,14 @@ impl Inheritance {
     }
 
     /// A live system's hints replace the earlier ones, and its config drive stands in for none.
-    fn carry_through(&mut self, mut parts: BTreeSet<Part>, live: &Deployment) {
-        self.earlier.take_if(|it| !it.spec.uses_disks());
+    fn carry_through(&mut self, level: FeatureLevel, mut parts: BTreeSet<Part>, live: &Deployment) {
+        // After `separate`, a live system has the hints of another tenure's system beneath it.
+        if let Some(replaced) = self.earlier.take_if(|it| !it.spec.uses_disks())
+            && !is_legacy(level)
+            && !replaced.spec.root_device.is_empty()
+        {
+            self.earlier.insert(Box::new(live.clone())).take_part(Part::RootDisk, &replaced);
+        }
         let has_drive = self.earlier.as_ref().is_some_and(|it| it.spec.config_drive.is_some());
         parts.extend((!has_drive).then_some(Part::ConfigDrive));
         parts.extend((!live.spec.root_device.is_empty()).then_some(Part::RootDisk));

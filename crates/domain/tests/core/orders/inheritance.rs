@@ -3,7 +3,7 @@
 use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::RestorationId;
-use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, PowerTarget, Step};
+use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, FieldChange, PowerTarget, Step};
 use uuid::Uuid;
 
 use super::{active, fail_at, hinted, image, order, raid_step, rebuild, with_ephemeral};
@@ -53,6 +53,18 @@ fn rebuild_passes_over_live_systems() {
         world.settle();
     }
     assert_inherits_original(&mut world);
+}
+
+#[test]
+fn only_the_hints_pass_through_the_live_systems_of_another_tenant() {
+    let mut world = active(original());
+    world.update(FieldChange::Lessee("red".to_owned())).unwrap();
+    for data in ["b25l", "dHdv"] {
+        rebuild(&mut world, with_user_data(data, ramdisk()));
+        world.settle();
+    }
+    rebuild(&mut world, image("new"));
+    assert_eq!(*spec(&world), with_user_data("dHdv", hinted("ROOT", image("new"))));
 }
 
 #[test]
