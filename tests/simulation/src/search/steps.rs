@@ -8,7 +8,8 @@ use bessemer_domain::model::node::{
     PowerState, RaidArray, RaidLevel, ResolvedImage, Step, StepResult, Volumes, WriteReport,
 };
 use bessemer_domain::model::observation::{Observation, updated_note};
-use bessemer_domain::model::survey::{ListedMedium, RootVolume};
+use bessemer_domain::model::survey::{Fate, ListedMedium, RootVolume, Work, plan};
+use bessemer_domain::queries::disks::{root_request, rules};
 use bessemer_domain::{CommandBody, FeatureLevel, Reason};
 
 use super::conductor::{Job, StepFailure};
@@ -249,7 +250,20 @@ impl Run {
         Ok(())
     }
 
-    /// Writes the first disk that the core's hints allow.
+    /// The root disk of the core's disk plan, on a survey of the machine as it is now.
+    fn planned_root(&self, node: &Node, machine: usize) -> Result<Option<usize>, StepFailure> {
+        let machine = &self.machines[machine];
+        let rules = rules(&self.state, node)
+            .map_err(|it| StepFailure(Reason::ProtectedDiskMissing, it.to_string()))?;
+        let work = Work::new(Some(root_request(&self.state, node)), Fate::Kept);
+        let planned = plan(&machine.survey(), &rules, &work);
+        match planned.refusal {
+            Some(refusal) => Err(StepFailure(refusal.reason, refusal.message)),
+            None => Ok(planned.root.map(|index| machine.kernel_order()[index])),
+        }
+    }
+
+    /// Writes the first disk that the core's hints and, from level 8, its disk plan allow.
     fn write(&mut self, job: &Job, machine: usize) -> Result<Disk, StepFailure> {
         let node = if self.is_sabotaged(Sabotage::AgentIgnoresRootDisk) {
             Node::clone(&job.node)
@@ -261,6 +275,13 @@ impl Run {
             node.deployment.as_ref().ok_or_else(|| failure(Reason::DeploymentMissing))?;
         let mut candidates = self.unprotected(&node, machine)?;
         candidates.retain(|it| self.machines[machine].matches(*it, &deployment.spec.root_device));
+        if self.state.feature_level() >= FeatureLevel::COUNTS_DISKS
+            && !self.is_sabotaged(Sabotage::AgentIgnoresRootDisk)
+            && !self.is_sabotaged(Sabotage::AgentIgnoresProtection)
+        {
+            let planned = self.planned_root(&job.node, machine)?;
+            candidates.retain(|it| Some(*it) == planned);
+        }
         let shown = self.state.previewed_disks(node.id).and_then(|it| it.written());
         candidates.retain(|it| shown.is_none_or(|disk| disk.serial == disk_serial(machine, *it)));
         let disk = *candidates.first().ok_or_else(|| failure(Reason::NoRootDevice))?;
