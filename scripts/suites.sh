@@ -28,7 +28,9 @@ suite ordinary gate programs "a fleet's repairs, RAID and retirement, and a shar
 suite rustfmt gate nothing "formatting" "cargo fmt --all --check"
 suite lint gate nothing "ruff, mypy, shellcheck, cargo-deny and cargo-machete" scripts/lint
 # With a directory of its own, clippy does not hold the build lock of other suites.
-suite clippy gate nothing "Rust lints" "cargo clippy --target-dir \"\${CARGO_TARGET_DIR:-target}/clippy\" --workspace --all-targets --test vm --locked --quiet -- -D warnings"
+clippy="cargo clippy --target-dir \"\${CARGO_TARGET_DIR:-target}/clippy\" --workspace --locked --quiet"
+# --all-targets overrides --test, and omits a test that runs only by name.
+suite clippy gate nothing "Rust lints" "$clippy --all-targets -- -D warnings && $clippy --test vm -- -D warnings"
 suite deploy gate programs "virtual machine: enroll, inspect, clean, deploy" "tests/e2e-vm/run deploy"
 
 # Faults of the cluster.
