@@ -146,8 +146,9 @@ impl Follower {
         }
         let (mut nodes, mut after) = (BTreeSet::new(), self.after.revision);
         while after < tip {
-            let Ok(batch) = self.dashboard.api.ledger.events_after(after, EVENTS_MAX as usize)
-            else {
+            // The ledger may be ahead of `tip`. Those events belong to the next message.
+            let remaining = (tip.0 - after.0) as usize;
+            let Ok(batch) = self.dashboard.api.ledger.events_after(after, remaining) else {
                 return Touched::Any;
             };
             for stored in &batch {
