@@ -244,9 +244,6 @@ reasons! {
     /// The source changed while it was read.
     ImageSourceChanged = "IMAGE_SOURCE_CHANGED",
         "Prepare the image again.";
-    /// The container lacks the label or the program of bootc. The disk is unchanged.
-    ContainerNotBootable = "CONTAINER_NOT_BOOTABLE",
-        "Build the container from a bootc base image.";
     /// The server or the cache's configuration does not allow the source.
     ImageSourceRefused = "IMAGE_SOURCE_REFUSED",
         "Check the URL, the credentials and `file_roots`.";
@@ -502,4 +499,7 @@ reasons! {
     /// The steps or the protected disks have changed since the order's preview.
     PreviewOutdated = "PREVIEW_OUTDATED",
         "Repeat the `--dry-run`, and give the order again.";
+    /// The container lacks the label or the program of bootc. The disk is unchanged.
+    ContainerNotBootable = "CONTAINER_NOT_BOOTABLE",
+        "Build the container from a bootc base image.";
 }
