@@ -104,6 +104,7 @@ async fn init_sets_up_a_secure_site_that_grows_to_three_members() {
 
     succeeds(home, "node create --name n --driver ipmi --driver-info ipmi_password=not-in-the-log")
         .await;
+    succeeds(home, "cluster settings seal_config_drives=true").await;
     let history = succeeds(home, "node history n -o json").await;
     assert!(
         !history.contains("not-in-the-log")
