@@ -7,7 +7,7 @@ use std::time::Duration;
 use bessemer_domain::model::cleaning::CleaningPolicy;
 use bessemer_domain::model::conductor::{PublishTarget, Registration};
 use bessemer_domain::model::ids::{ClusterId, ConductorId, Incarnation};
-use bessemer_domain::model::node::{DriveHolder, DriveSlot};
+use bessemer_domain::model::node::DriveHolder;
 use bessemer_domain::model::site::{Credential, Grant, HostState, Phase, Service, SiteCommand};
 use bessemer_domain::{CommandBody, FeatureLevel};
 
@@ -141,15 +141,19 @@ pub(super) fn record_image_digest(run: &mut Run) {
     });
 }
 
-/// Sends a recorded drive back. The search has no keys, and its oracles read the drives. The
-/// cores of releases cannot read the command.
+/// Replaces a recorded drive and puts it back, because the search has no keys and its oracles read
+/// the drives. The cores of releases cannot read the command.
 pub(super) fn reseal_config_drive(run: &mut Run) {
-    let node = run.node_id();
-    let slot = [DriveSlot::Current, DriveSlot::System, DriveSlot::Earlier][run.rng.usize(..3)];
-    let holder = DriveHolder::Node(node, slot);
-    let drive = Box::new(run.state.config_drive(holder).cloned().unwrap_or_default());
-    let node_version = run.state.node(node).map_or(0, |it| it.version);
-    if run.state.feature_level() >= FeatureLevel::SEALS_CONFIG_DRIVES {
+    let drives: Vec<_> = run.state.config_drives().map(|(at, it)| (at, it.clone())).collect();
+    if drives.is_empty() || run.state.feature_level() < FeatureLevel::SEALS_CONFIG_DRIVES {
+        return;
+    }
+    let (holder, drive) = run.pick(&drives);
+    let mut resealed = drive.clone();
+    resealed.user_data = Some("sealed:v1:next".to_owned());
+    for drive in [resealed, drive].map(Box::new) {
+        let node = if let DriveHolder::Node(id, _) = holder { run.state.node(id) } else { None };
+        let node_version = node.map_or(0, |it| it.version);
         run.report(CommandBody::ResealConfigDrive { holder, node_version, drive });
     }
 }

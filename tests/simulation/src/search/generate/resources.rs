@@ -172,6 +172,22 @@ pub(super) fn update_allocation(run: &mut Run) {
 pub(super) fn delete_allocation(run: &mut Run) {
     let allocation = any_allocation(run);
     run.request(CommandBody::DeleteAllocation { allocation });
+    // A release's core forgets no allocation, so a transcript gains nothing from these.
+    if run.inputs.is_none() && run.chance(3) {
+        end_many_allocations(run);
+    }
+}
+
+/// Ends enough allocations for the cluster to forget them, as a scheduler does.
+fn end_many_allocations(run: &mut Run) {
+    for _ in 0..150 {
+        let body = allocation(run);
+        if let CommandBody::CreateAllocation { allocation, .. } = body
+            && run.request(body)
+        {
+            run.request(CommandBody::DeleteAllocation { allocation });
+        }
+    }
 }
 
 fn template(run: &mut Run) -> Box<TemplateSpec> {
