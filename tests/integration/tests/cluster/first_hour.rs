@@ -45,6 +45,17 @@ fn files(directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     all
 }
 
+async fn assert_secrets_are_sealed(home: &Path) {
+    succeeds(home, "node create --name n --driver ipmi --driver-info ipmi_password=not-in-the-log")
+        .await;
+    succeeds(home, "cluster settings seal_config_drives=true").await;
+    let history = succeeds(home, "node history n -o json").await;
+    assert!(
+        !history.contains("not-in-the-log")
+            && !said(&in_site(home, "doctor").await).contains("sealed")
+    );
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn init_sets_up_a_secure_site_that_grows_to_three_members() {
     let directory = tempfile::tempdir().unwrap();
@@ -102,14 +113,7 @@ async fn init_sets_up_a_secure_site_that_grows_to_three_members() {
     let moved = in_site(home, &format!("init --address {} --dir h1", address(9))).await;
     assert!(said(&moved).contains("its address cannot change"), "{}", said(&moved));
 
-    succeeds(home, "node create --name n --driver ipmi --driver-info ipmi_password=not-in-the-log")
-        .await;
-    succeeds(home, "cluster settings seal_config_drives=true").await;
-    let history = succeeds(home, "node history n -o json").await;
-    assert!(
-        !history.contains("not-in-the-log")
-            && !said(&in_site(home, "doctor").await).contains("sealed")
-    );
+    assert_secrets_are_sealed(home).await;
     let nodes = format!("https://{}:6380/v1/nodes", address(2));
     let token = fs::read_to_string(home.join("h1/etc/dashboard-token")).unwrap();
     for (header, status) in [
