@@ -123,7 +123,8 @@ impl Inheritance {
 
     /// A live system's hints replace the earlier ones, and its config drive stands in for none.
     fn carry_through(&mut self, level: FeatureLevel, mut parts: BTreeSet<Part>, live: &Deployment) {
-        // After `separate`, a live system has the hints of another tenure's system beneath it.
+        // `separate` may have replaced another tenure's deployment with a live one, which then
+        // holds that deployment's root device hints. They must outlast the live deployment.
         if let Some(replaced) = self.earlier.take_if(|it| !it.spec.uses_disks())
             && !is_legacy(level)
             && !replaced.spec.root_device.is_empty()
