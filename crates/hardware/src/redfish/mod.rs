@@ -12,6 +12,7 @@ mod collection;
 mod console;
 mod dell;
 mod drive;
+mod encoding;
 mod firmware;
 mod flash;
 mod health;

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bessemer_runtime::chain;
 use reqwest::header::{
-    ACCEPT, ALLOW, CONTENT_LENGTH, CONTENT_TYPE, ETAG, HeaderName, IF_MATCH, LOCATION,
+    ACCEPT, ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, HeaderName, IF_MATCH,
+    LOCATION,
 };
 use reqwest::{Body, Client, Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
@@ -18,7 +19,7 @@ use super::broken::Broken;
 use super::memory::Memory;
 use super::resource::Resource;
 use super::session::{AUTH_TOKEN, Auth, Sessions};
-use super::{json, transcript};
+use super::{encoding, json, transcript};
 use crate::error::NO_ANSWER;
 use crate::{Exchange, FenceCheck, HardwareError, Scope};
 
@@ -294,13 +295,10 @@ impl Service {
         }
     }
 
-    /// The Redfish path to which a response redirects. The path is always requested at the node's
-    /// own address, because credentials must not go to another server.
+    /// The Redfish path to which a response redirects.
     fn redirect_of(&self, path: &str, answer: &Answer) -> Option<String> {
         let location = answer.location.as_deref().filter(|_| answer.status.is_redirection())?;
-        let target = self.origin.join(path).ok()?.join(location).ok()?;
-        let query = target.query().map(|query| format!("?{query}")).unwrap_or_default();
-        let target = format!("{}{query}", target.path());
+        let target = own_path(self.origin.join(path).ok()?.join(location).ok()?.as_str());
         (target != path && target.contains("/redfish/")).then_some(target)
     }
 
@@ -380,6 +378,19 @@ impl Service {
     }
 }
 
+/// A `Location` without its scheme and host, to be requested at the node's own address. Behind a
+/// proxy, a BMC names an address that only it knows, and credentials must not go to another server.
+pub(super) fn own_path(link: &str) -> String {
+    let scheme = if link.starts_with("//") { "https:" } else { "" };
+    match Url::parse(&format!("{scheme}{link}")) {
+        Ok(url) if url.has_host() => {
+            let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
+            format!("{}{query}", url.path())
+        }
+        Ok(_) | Err(_) => link.to_owned(),
+    }
+}
+
 async fn receive(request: Request, message: RequestBuilder) -> Result<Answer, HardwareError> {
     let response = message.send().await.map_err(|error| unanswered(&request, error))?;
     let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
@@ -406,15 +417,19 @@ pub(super) fn resource(path: &str, answer: Answer) -> Result<Resource, HardwareE
 }
 
 async fn content_of(request: &Request, mut response: Response) -> Result<Vec<u8>, HardwareError> {
+    let too_large =
+        || request.failed(format!("an answer of more than {ANSWER_BYTES_MAX} bytes"), false);
     let mut content = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(|error| unanswered(request, error))? {
         if content.len() + chunk.len() > ANSWER_BYTES_MAX {
-            let words = format!("an answer of more than {ANSWER_BYTES_MAX} bytes");
-            return Err(request.failed(words, false));
+            return Err(too_large());
         }
         content.extend_from_slice(&chunk);
     }
-    Ok(content)
+    let coding = response.headers().get(CONTENT_ENCODING).and_then(|it| it.to_str().ok());
+    let content = encoding::decode(content, coding.unwrap_or_default(), ANSWER_BYTES_MAX + 1)
+        .map_err(|error| request.failed(format!("a damaged compressed answer: {error}"), true))?;
+    if content.len() > ANSWER_BYTES_MAX { Err(too_large()) } else { Ok(content) }
 }
 
 /// The causes of TLS errors, by their text: the HTTP client does not expose their types.

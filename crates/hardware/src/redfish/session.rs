@@ -12,7 +12,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::json;
 
 use super::access::{AuthType, Login};
-use super::service::{Content, Service, resource};
+use super::service::{Content, Service, own_path, resource};
 use crate::HardwareError;
 
 pub(super) const AUTH_TOKEN: HeaderName = HeaderName::from_static("x-auth-token");
@@ -143,7 +143,7 @@ impl Service {
             self.memory.lock().history.note_served(path, true);
             let session = answer.json();
             let path = session["@odata.id"].as_str().or(answer.location.as_deref());
-            return Ok((Auth::Token(token.clone()), path.map(str::to_owned)));
+            return Ok((Auth::Token(token.clone()), path.map(own_path)));
         }
         if answer.status == StatusCode::UNAUTHORIZED {
             self.memory.lock().history.session_refusal = None;

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::answer::Answer;
 use super::history::RECOVERY_TIMEOUT;
 use super::resource::same_path;
-use super::service::Service;
+use super::service::{Service, own_path};
 use crate::poll::{PAUSE, PAUSE_MAX};
 use crate::{HardwareError, StagedTask};
 
@@ -44,14 +44,14 @@ pub(super) enum State {
 /// The path of the task or job that a response has started, if it has.
 pub(super) fn started_by(answer: &Answer) -> Option<String> {
     let body = answer.json();
-    let own_path = body["@odata.id"].as_str().filter(|_| state_name(&body).is_some());
-    let path = own_path.or(answer.location.as_deref()).or_else(|| body["@odata.id"].as_str());
+    let listed_path = body["@odata.id"].as_str().filter(|_| state_name(&body).is_some());
+    let path = listed_path.or(answer.location.as_deref()).or_else(|| body["@odata.id"].as_str());
     let is_task = |path: &&str| {
         answer.status == StatusCode::ACCEPTED
-            || own_path.is_some()
+            || listed_path.is_some()
             || ["/TaskService/", "/Jobs/"].iter().any(|part| path.contains(part))
     };
-    path.filter(is_task).or_else(|| job_of(&body)).map(str::to_owned)
+    path.filter(is_task).or_else(|| job_of(&body)).map(own_path)
 }
 
 /// Checks a response, and waits for the end of its task if it has one.
@@ -217,7 +217,7 @@ pub(super) fn state_of(body: &Value) -> State {
     match state_name(body) {
         Some("Completed") if is_critical => failed("Completed, but Critical"),
         None | Some("Completed") => {
-            job_of(body).map_or(State::Done, |job| State::Continued(job.to_owned()))
+            job_of(body).map_or(State::Done, |job| State::Continued(own_path(job)))
         }
         Some(state @ ("Exception" | "Killed" | "Cancelled" | "Failed" | "CompletedWithErrors")) => {
             failed(state)

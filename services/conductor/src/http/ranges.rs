@@ -3,9 +3,32 @@
 use std::ops::Range;
 
 use axum::body::Body;
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode, header};
 use http_range_header::parse_range_header;
+
+/// Rewrites a request's range into the one form that the parser here and that of `ServeDir` know.
+pub(crate) async fn normalize(mut request: Request) -> Request {
+    if let Some(value) = request.headers_mut().get_mut(header::RANGE)
+        && let Some(plain) = value.to_str().ok().and_then(|it| plain_range(it).parse().ok())
+    {
+        *value = plain;
+    }
+    request
+}
+
+/// RFC 9110 allows any case in the unit, and leading zeros. iLO pads numbers to 20 digits.
+fn plain_range(range: &str) -> String {
+    let range = range.replace([' ', '\t'], "").to_ascii_lowercase();
+    let pieces = range.split_inclusive(|letter: char| !letter.is_ascii_digit());
+    let plain = pieces.map(|piece| {
+        let digits = piece.bytes().take_while(u8::is_ascii_digit).count();
+        let zeros = piece.bytes().take_while(|byte| *byte == b'0').count();
+        &piece[zeros.min(digits.saturating_sub(1))..]
+    });
+    plain.collect()
+}
 
 /// Responds with the single requested range, or with the whole content.
 pub(crate) fn answer(
@@ -50,6 +73,18 @@ pub(crate) fn overlay(piece: &mut [u8], at: u64, new: &[u8], place: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn padded_range_means_the_plain_one() {
+        for (sent, plain) in [
+            ("bytes=00000000000000032768-00000000000000034815", "bytes=32768-34815"),
+            ("Bytes=000-0100", "bytes=0-100"),
+            ("bytes=-0050", "bytes=-50"),
+            ("bytes=0-0, 010-", "bytes=0-0,10-"),
+        ] {
+            assert_eq!(plain_range(sent), plain);
+        }
+    }
 
     #[test]
     fn overlay_copies_the_overlap_for_every_range() {

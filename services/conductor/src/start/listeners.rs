@@ -260,6 +260,7 @@ fn file_routes(files: &Files, handlers: &Handlers, transport: &Transport) -> Rou
         .merge(boot_media::router(directory.clone(), Arc::clone(boot_media), transport))
         .merge(kickstarts.router())
         .layer(axum::middleware::from_fn_with_state(handlers.boots.clone(), observe_downloads))
+        .layer(axum::middleware::map_request(crate::http::ranges::normalize))
 }
 
 async fn serve_files(files: Files, router: Router) {

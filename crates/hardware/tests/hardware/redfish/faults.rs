@@ -318,3 +318,17 @@ async fn inventory_leaves_out_broken_storage_but_waits_for_a_busy_bmc() {
     let (_, errors) = machine.partial_inventory().await.unwrap();
     assert_eq!(errors, [format!("{request}: 500 Internal Server Error")]);
 }
+
+#[tokio::test]
+async fn reads_task_at_own_address_whatever_host_it_names() {
+    let server = Server::start();
+    let task = "/redfish/v1/TaskService/Tasks/7";
+    server.bend(task, "/TaskState", json!("Exception"));
+    for host in ["https://192.0.2.118:443", "//bmc.internal"] {
+        let started = json!({"@odata.id": format!("{host}{task}"), "TaskState": "New"});
+        server.fail("POST", 202, &started.to_string());
+        let error = server.machine().set_boot_iso(ISO, None, false, &unclaimed).await.unwrap_err();
+        let expected = format!("BMC {}: GET {task}: the task ended as Exception", server.address);
+        assert!(error.to_string().starts_with(&expected), "{error}");
+    }
+}
