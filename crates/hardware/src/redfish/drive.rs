@@ -57,6 +57,13 @@ impl Drive {
         }
     }
 
+    /// Its id as a key by which `CD2` comes before `CD10`. The order of a collection means nothing.
+    pub(super) fn position(&self) -> (String, u64) {
+        let id = self.0.id().to_ascii_lowercase();
+        let name = id.trim_end_matches(|letter: char| letter.is_ascii_digit());
+        (name.to_owned(), id[name.len()..].parse().unwrap_or_default())
+    }
+
     fn has_image(&self) -> Result<bool, HardwareError> {
         Ok(self.0.text("/Image")?.is_some_and(|image| !["", "None"].contains(&image)))
     }

@@ -69,12 +69,13 @@ impl Machine {
         Ok(Vec::new())
     }
 
-    /// Empty unless one of them takes CDs.
+    /// In the order of their ids. Empty unless one of them takes CDs.
     async fn drives_of(&self, owner: &Resource) -> Result<Vec<Drive>, HardwareError> {
         let mut drives: Vec<_> =
             self.service.members(owner, "/VirtualMedia").await?.into_iter().map(Drive).collect();
         let has_cd = drives.iter().any(|drive| drive.takes(Medium::Cd));
         drives.retain(|drive| has_cd && (drive.takes(Medium::Cd) || drive.takes(Medium::UsbStick)));
+        drives.sort_by_cached_key(Drive::position);
         Ok(drives)
     }
 
@@ -298,7 +299,12 @@ impl Machine {
         // A drive that takes both kinds may already hold the config drive.
         let stick_urls = config_drive.map(|url| self.urls(profile, url)).unwrap_or_default();
         let mut cds = taking(&drives, Medium::Cd);
-        cds.retain(|drive| !drive.holds(&stick_urls).unwrap_or_default());
+        if profile.boots_cd_by_dell_import {
+            // Dell's boot device means the first drive, and no other.
+            cds.truncate(1);
+        } else {
+            cds.retain(|drive| !drive.holds(&stick_urls).unwrap_or_default());
+        }
         let cd = self.insert(cds, profile, iso, entitled).await?.map(|drive| drive.0.path.clone());
         let cd = cd.ok_or_else(|| {
             system.request.failed("the only virtual drive for CDs holds the config drive", false)

@@ -2,7 +2,7 @@
 
 use bessemer_hardware::redfish::Redfish;
 use bessemer_hardware::{Bmc, BootDevice, NetworkProtocol, unclaimed};
-use bessemer_testkit::redfish::{Boot, RedfishSimulator, Shape, Switched};
+use bessemer_testkit::redfish::{Boot, RedfishSimulator, Shape, Switched, drive};
 use serde_json::{Value, json};
 
 use super::server::{CD, ISO, SYSTEM, Server};
@@ -245,5 +245,20 @@ async fn machines_of_every_shape_boot_the_ramdisk_and_then_their_disk() {
             assert_eq!(switched.recv().await, Some(on), "{shape:?}");
             assert_eq!(switched.recv().await, Some(Switched { boots: None, ..on }));
         }
+    }
+}
+
+#[tokio::test]
+async fn chooses_drive_by_id_in_any_listed_order() {
+    for ids in [["10", "2"], ["2", "10"]] {
+        let server = Server::start();
+        let paths = ids.map(|id| format!("{SYSTEM}/VirtualMedia/{id}"));
+        for path in &paths {
+            server.service().resources.insert(path.clone(), drive(path).into());
+        }
+        let members = paths.map(|path| json!({"@odata.id": path}));
+        server.bend(&format!("{SYSTEM}/VirtualMedia"), "/Members", json!(members));
+        boot(&server, BootDevice::Ramdisk).await;
+        assert_eq!(server.shows(&format!("{SYSTEM}/VirtualMedia/2"), "/Image"), ISO, "{ids:?}");
     }
 }
