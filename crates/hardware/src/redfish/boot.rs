@@ -144,7 +144,7 @@ fn forms(profile: &Profile, minimal: Value, full: Value) -> Vec<Value> {
     forms
 }
 
-/// Sends forms of `Boot` until the BMC accepts one. The error is that of the first.
+/// Sends forms of `Boot` until the BMC accepts one. If it accepts none, the first decides.
 pub(super) async fn patch_first(
     service: &Service,
     place: &Resource,
@@ -153,13 +153,15 @@ pub(super) async fn patch_first(
 ) -> Result<(), HardwareError> {
     let mut refused = None;
     for boot in forms {
-        let answer = service.patch(place, &json!({"Boot": boot}), entitled).await?;
+        let body = json!({"Boot": boot});
+        let answer = service.patch(place, &body, entitled).await?;
         if !answer.is_bad_request() {
             return answer.accepted().map(drop);
         }
-        refused.get_or_insert(answer);
+        refused.get_or_insert((body, answer));
     }
-    refused.map_or(Ok(()), |answer| Err(answer.refusal()))
+    let Some((body, answer)) = refused else { return Ok(()) };
+    service.confirm(place, &body, answer).await
 }
 
 /// The override target for a source, and the durations to try.
@@ -300,7 +302,9 @@ pub(super) async fn is_set(
         BootDevice::Disk => &["Hdd", "None"],
         BootDevice::Setup => &["BiosSetup"],
     };
-    Ok(Some(expected.contains(&target)))
+    // These name an entry of the firmware, which can be any device. Supermicro shows `Pxe` so.
+    let is_indirect = ["UefiBootNext", "UefiTarget"].contains(&target);
+    Ok((!is_indirect).then(|| expected.contains(&target)))
 }
 
 /// BlueField has no target for its disk, and boots that when no override is set.

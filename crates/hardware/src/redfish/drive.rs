@@ -181,7 +181,13 @@ impl Drive {
         }
         let answer = self.request_ejection(service, entitled).await?;
         let request = answer.request.clone();
-        task::finish(service, answer, service.change_timeout(MEDIUM_TIMEOUT)).await?;
+        if let Err(error) =
+            task::finish(service, answer, service.change_timeout(MEDIUM_TIMEOUT)).await
+        {
+            // A BMC that has lost its connection to the medium refuses, and then shows none.
+            let is_inserted = self.reread(service).await.and_then(|it| it.is_inserted());
+            return if matches!(is_inserted, Ok(false)) { Ok(()) } else { Err(error) };
+        }
         let late = || {
             request.failed(
                 format!(

@@ -80,13 +80,13 @@ pub(super) async fn set_secure_boot(
     if secure_boot.flag("/SecureBootEnable")? == Some(enabled) {
         return Ok(());
     }
-    let answer =
-        service.patch(&secure_boot, &json!({"SecureBootEnable": enabled}), entitled).await?;
+    let body = json!({"SecureBootEnable": enabled});
+    let answer = service.patch(&secure_boot, &body, entitled).await?;
     // The pending job may be that of an earlier request. Callers read the result after a start.
     if answer.mentions(&PENDING_JOB_MESSAGES) {
         return Ok(());
     }
-    answer.accepted().map(drop)
+    service.confirm(&secure_boot, &body, answer).await
 }
 
 pub(super) async fn reset_bios(

@@ -28,8 +28,10 @@ pub(super) async fn set(
         (None, Some(chassis)) => service.get(&chassis).await?,
         (Some(_), _) | (None, None) => system,
     };
-    let request =
-        service.patch(&owner, &order(&owner, indicator)?, entitled).await?.accepted()?.request;
+    let body = order(&owner, indicator)?;
+    let answer = service.patch(&owner, &body, entitled).await?;
+    let request = answer.request.clone();
+    service.confirm(&owner, &body, answer).await?;
     let look = || async {
         let shown = is_seen(&service.get(&owner.path).await?)?;
         Ok((shown == Some(indicator != Indicator::Off)).then_some(()))

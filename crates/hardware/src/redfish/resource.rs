@@ -49,6 +49,17 @@ impl Resource {
         self.label("/Status/State") == "Absent"
     }
 
+    /// Whether it has every value of a PATCH's body.
+    pub(super) fn has_values(&self, body: &Value) -> bool {
+        fn contains(whole: &Value, part: &Value) -> bool {
+            match part {
+                Value::Object(fields) => fields.iter().all(|(key, it)| contains(&whole[key], it)),
+                value => whole == value,
+            }
+        }
+        contains(&self.body, body)
+    }
+
     /// The boolean at a JSON pointer.
     pub(super) fn flag(&self, pointer: &str) -> Result<Option<bool>, HardwareError> {
         self.at(pointer, "true or false", Value::as_bool)

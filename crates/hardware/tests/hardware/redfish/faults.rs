@@ -332,3 +332,27 @@ async fn reads_task_at_own_address_whatever_host_it_names() {
         assert!(error.to_string().starts_with(&expected), "{error}");
     }
 }
+
+#[tokio::test]
+async fn refused_override_counts_only_if_the_bmc_shows_it() {
+    for (shown, is_done) in [("Hdd", true), ("Pxe", false)] {
+        let server = Server::start();
+        server.bend(SYSTEM, "/Boot/BootSourceOverrideTarget", json!(shown));
+        server.bend(SYSTEM, "/Boot/BootSourceOverrideEnabled", json!("Continuous"));
+        for _ in 0..4 {
+            server.fail("PATCH", 400, &refusal("no property was changed"));
+        }
+        let result = server.machine().set_boot_device(BootDevice::Disk, &unclaimed).await;
+        assert_eq!(result.is_ok(), is_done, "{result:?}");
+    }
+}
+
+#[tokio::test]
+async fn override_by_firmware_entry_is_neither_right_nor_wrong() {
+    let server = Server::start();
+    server.bend(SYSTEM, "/Boot/BootSourceOverrideEnabled", json!("Once"));
+    for (shown, expected) in [("Cd", Some(true)), ("Hdd", Some(false)), ("UefiBootNext", None)] {
+        server.bend(SYSTEM, "/Boot/BootSourceOverrideTarget", json!(shown));
+        assert_eq!(server.machine().boots_from(BootDevice::Ramdisk).await.unwrap(), expected);
+    }
+}
