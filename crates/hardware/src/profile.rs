@@ -147,6 +147,8 @@ pub(crate) struct Names<'a> {
     pub(crate) vendor: &'a str,
     pub(crate) manager_model: &'a str,
     pub(crate) firmware_version: &'a str,
+    /// Whether the manager has the action that imports a Dell configuration.
+    pub(crate) offers_dell_import: bool,
 }
 
 impl Profile {
@@ -167,6 +169,13 @@ impl Profile {
         let vendor = format!("{} {}", names.manufacturer, names.vendor).to_ascii_lowercase();
         let words: Vec<_> = vendor.split(|letter: char| !letter.is_ascii_alphabetic()).collect();
         let major = names.firmware_version.split('.').next().unwrap_or_default();
+        // Dell also sells servers with the BMC of another vendor.
+        let may_be_idrac =
+            names.vendor.is_empty() || names.vendor.to_ascii_lowercase().contains("dell");
+        let is_offered = |profile: &&Self| {
+            (may_be_idrac || !profile.has_dell_jobs)
+                && (names.offers_dell_import || !profile.boots_cd_by_dell_import)
+        };
         let matches = |profile: &&Self| {
             let is_model = profile
                 .manager_model
@@ -176,7 +185,7 @@ impl Profile {
                 profile.firmware_majors.is_empty() || profile.firmware_majors.contains(&major);
             (is_model || is_vendor) && is_version
         };
-        PROFILES.iter().find(matches).unwrap_or(&STANDARD)
+        PROFILES.iter().filter(is_offered).find(matches).unwrap_or(&STANDARD)
     }
 
     pub(crate) fn of_ipmi(enterprise_number: u32) -> &'static Self {
@@ -202,9 +211,13 @@ mod tests {
             ("Supermicro", "Supermicro", "OpenBmc", "70.01", "openbmc"),
             ("Supermicro", "", "ASPEED", "01.01", "supermicro"),
             ("GIGABYTE", "AMI", "410810600", "12.84", "ami"),
+            ("Dell Inc.", "AMI", "", "7.01", "ami"),
+            ("Dell Inc.", "", "", "13.06", "standard"),
             ("Dynamics Ltd", "", "", "", "standard"),
         ] {
-            let names = Names { manufacturer, vendor, manager_model, firmware_version };
+            let offers_dell_import = manager_model.ends_with("Monolithic");
+            let names =
+                Names { manufacturer, vendor, manager_model, firmware_version, offers_dell_import };
             assert_eq!(Profile::of_redfish(&names).name, expected, "{names:?}");
         }
     }

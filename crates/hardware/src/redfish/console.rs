@@ -85,7 +85,8 @@ impl Machine {
             ipmi_port.or_else(|| protocols["IPMI"]["Port"].as_u64().filter(|_| listed.is_empty()));
         let profile = self.profile(system).await?;
         let is_direct = own["SSH"]["SharedWithManagerCLI"] == false;
-        let command = self.ssh.command.as_deref().or(profile.ssh_console);
+        let advertised = own["SSH"]["ConsoleEntryCommand"].as_str().filter(|it| !it.is_empty());
+        let command = self.ssh.command.as_deref().or(advertised).or(profile.ssh_console);
         let command = command
             .or_else(|| own["SSH"]["ConsoleEntryCommand"].as_str())
             .or_else(|| is_direct.then_some(""));

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::answer::Request;
 use super::resource::Resource;
-use super::{Machine, boot, firmware, power};
+use super::{Machine, boot, dell, firmware, power};
 use crate::profile::{Names, Profile};
 use crate::{BootStatus, HardwareError, Scope, SystemInfo};
 
@@ -68,6 +68,7 @@ impl Machine {
             vendor: &vendor,
             manager_model: &of_manager("/Model"),
             firmware_version: &of_manager("/FirmwareVersion"),
+            offers_dell_import: manager.as_ref().is_some_and(dell::offers_import),
         });
         self.service.memory.lock().layout.of(system).profile = Some(profile);
         Ok(profile)

@@ -3,6 +3,7 @@
 
 mod boot_mode;
 mod claim;
+mod dell;
 mod faults;
 mod firmware;
 mod recovery;
