@@ -333,6 +333,11 @@ pub trait Bmc: Debug + Send + Sync {
         self.system_info()
     }
 
+    /// The system that the driver has chosen among the BMC's, because the node names none.
+    fn chosen_system(&self) -> Outcome<'_, Option<String>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
     /// As [`Self::power_off`], but also sent if the BMC reports the machine as off. Some do so for
     /// a running machine after their own restart.
     fn force_off<'a>(&'a self, entitled: FenceCheck<'a>) -> Outcome<'a, ()> {

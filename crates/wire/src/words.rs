@@ -89,6 +89,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
             Some(message) => format!("warning: {message}"),
             None => format!("warning cleared: {}", text("topic")),
         },
+        "node.system_chosen" => format!("the machine is the BMC's system {}", text("path")),
         "node.agent_identified" => "the agent reported the machine's identity".to_owned(),
         "node.machine_accepted" => "another machine was accepted".to_owned(),
         "node.idle_timeout_cancelled" => format!("idle timeout cancelled: {}", text("reason")),

@@ -76,6 +76,8 @@ pub enum Observation {
         /// The time that the step needs from now on.
         seconds: u32,
     },
+    /// The path of the BMC's system that is the machine, if the node names none.
+    SystemChosen(String),
 }
 
 impl Observation {
@@ -86,7 +88,7 @@ impl Observation {
                 || survey.missing_count > 0
                 || !survey.removed_drives.is_empty();
         }
-        matches!(self, Self::RootVolume(_))
+        matches!(self, Self::RootVolume(_) | Self::SystemChosen(_))
             || matches!(self, Self::Warning(topic, _) if topic.feature_level() == FeatureLevel::COUNTS_DISKS)
     }
 }

@@ -13,7 +13,7 @@ pub(super) const MEMBERS_MAX: usize = 2000;
 const PAGES_MAX: usize = 100;
 
 /// Maximum number of concurrent requests to one BMC.
-const REQUESTS_AT_ONCE: usize = 4;
+pub(super) const REQUESTS_AT_ONCE: usize = 4;
 
 /// The treatment of a resource that exists, and that the BMC refuses to serve.
 #[derive(Debug, Clone, Copy)]

@@ -19,7 +19,7 @@ pub(super) struct Layout {
     since: Option<Instant>,
     /// The service root and `ActionInfo` resources, by path.
     pub(super) resources: HashMap<String, Resource>,
-    /// The path of the only system that can boot.
+    /// The path of the only system that can boot, for a node that has recorded none yet.
     pub(super) only_system: Option<String>,
     systems: HashMap<String, SystemLayout>,
 }

@@ -96,6 +96,8 @@ pub struct Machine {
     service: Service,
     /// `redfish_system_id`.
     system_path: Option<String>,
+    /// See [`Self::with_chosen_system`].
+    chosen_system: Option<String>,
     /// The URL's query may contain a credential.
     deploy_iso: Option<String>,
     ipmi: Ipmi,
@@ -189,6 +191,7 @@ impl Redfish {
         Ok(Machine {
             service,
             system_path: access.system_path,
+            chosen_system: None,
             deploy_iso,
             ipmi,
             ipmi_info,
@@ -210,6 +213,13 @@ impl Machine {
     #[must_use]
     pub fn with_http_boot(self, boots_by_http: bool) -> Self {
         Self { boots_by_http, ..self }
+    }
+
+    /// Sets an earlier result of [`Bmc::chosen_system`]. It applies for as long as the BMC has that
+    /// system, whatever others it lists.
+    #[must_use]
+    pub fn with_chosen_system(self, chosen_system: Option<String>) -> Self {
+        Self { chosen_system, ..self }
     }
 
     async fn switch(
@@ -399,6 +409,16 @@ impl Bmc for Machine {
             // The change that follows acts on the very reading that identified the machine.
             self.service.scope.iter().for_each(crate::Scope::forget);
             Ok(system::identity(&self.system().await?))
+        }
+        .boxed()
+    }
+
+    fn chosen_system(&self) -> Outcome<'_, Option<String>> {
+        async {
+            match self.system_path {
+                Some(_) => Ok(None),
+                None => Ok(Some(self.system().await?.path)),
+            }
         }
         .boxed()
     }

@@ -1,8 +1,10 @@
 //! Finds the machine among a BMC's systems, and reads its identity.
 
+use futures::future::join_all;
 use serde_json::Value;
 
 use super::answer::Request;
+use super::collection::REQUESTS_AT_ONCE;
 use super::resource::Resource;
 use super::{Machine, boot, dell, firmware, power};
 use crate::profile::{Names, Profile};
@@ -90,24 +92,40 @@ impl Machine {
         self.bootable(self.listed_systems().await?.1).await
     }
 
+    /// A system that cannot be read counts for nothing beside a single one that can boot: a GPU
+    /// baseboard does not answer while its host is off.
     async fn bootable(&self, paths: Vec<String>) -> Result<Vec<String>, HardwareError> {
         if paths.len() < 2 {
             return Ok(paths);
         }
-        let systems = self.service.each(&paths).await?;
-        let is_part = |path: &String| {
-            systems.iter().any(|it| it.path == *path && it.body.pointer(boot::TARGET).is_none())
-        };
-        let bootable: Vec<_> = paths.iter().filter(|path| !is_part(path)).cloned().collect();
+        let mut bootable = Vec::new();
+        let mut unserved = Vec::new();
+        let mut failure = None;
+        for batch in paths.chunks(REQUESTS_AT_ONCE) {
+            let systems = join_all(batch.iter().map(|path| self.service.optional(path))).await;
+            for (path, system) in batch.iter().zip(systems) {
+                match system {
+                    Ok(Some(it)) if it.body.pointer(boot::TARGET).is_none() => {}
+                    Ok(Some(_)) => bootable.push(path.clone()),
+                    Ok(None) => unserved.push(path.clone()),
+                    Err(error) if error.is_login_rejected() => return Err(error),
+                    Err(error) => drop(failure.get_or_insert(error)),
+                }
+            }
+        }
+        if bootable.len() != 1 {
+            failure.map_or(Ok(()), Err)?;
+            bootable.extend(unserved);
+        }
         Ok(if bootable.is_empty() { paths } else { bootable })
     }
 
-    /// The machine's `ComputerSystem`: the one that `redfish_system_id` names, or the only one that
-    /// can boot.
+    /// The machine's `ComputerSystem`: the one that `redfish_system_id` names, or the one that was
+    /// chosen before, or the only one that can boot.
     pub(super) async fn system(&self) -> Result<Resource, HardwareError> {
         let only = self.service.memory.lock().layout.current().only_system.clone();
-        let path =
-            self.system_path.clone().or_else(|| only.filter(|_| self.service.scope.is_some()));
+        let path = self.system_path.clone().or_else(|| self.chosen_system.clone());
+        let path = path.or_else(|| only.filter(|_| self.service.scope.is_some()));
         if let Some(system) = path.as_ref().and_then(|path| self.service.reading(path)) {
             return Ok(system);
         }
@@ -117,7 +135,7 @@ impl Machine {
         memory.history.note_served(&system.path, true);
         memory.history.system_path = Some(system.path.clone());
         memory.layout.of(&system);
-        if self.system_path.is_none() {
+        if self.system_path.is_none() && self.chosen_system.is_none() {
             memory.layout.only_system = Some(system.path.clone());
         }
         Ok(system)

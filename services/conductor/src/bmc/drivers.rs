@@ -117,7 +117,8 @@ impl Drivers for HardwareTypes {
             (Some(HardwareType::Redfish | HardwareType::Idrac), _, Some(driver_info)) => {
                 let boots_by_http =
                     spec.is_some_and(|spec| spec.boot_interface_name() == "redfish-https");
-                Ok(Box::new(self.redfish.machine(driver_info)?.with_http_boot(boots_by_http)))
+                let machine = self.redfish.machine(driver_info)?.with_http_boot(boots_by_http);
+                Ok(Box::new(machine.with_chosen_system(state.chosen_system(node).cloned())))
             }
             (Some(HardwareType::ManualManagement), ..) => {
                 let is_on =

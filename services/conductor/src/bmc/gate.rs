@@ -277,6 +277,10 @@ impl Bmc<'_> {
         self.machine.system_info().await
     }
 
+    pub(crate) async fn chosen_system(&self) -> Result<Option<String>, HardwareError> {
+        self.machine.chosen_system().await
+    }
+
     pub(crate) async fn set_boot_mode(&self, mode: BootMode) -> Result<(), BmcError> {
         let permit = self.interrupting_permit().await?;
         Ok(self.machine.set_boot_mode(boot_mode_to_hardware(mode), &|| permit.entitled()).await?)

@@ -3,6 +3,7 @@
 use bessemer_domain::model::node::{
     BootChangeCause, Likeness, MachineFact, MachineModel, Node, Plan,
 };
+use bessemer_domain::model::observation::Observation;
 use bessemer_domain::{CommandBody, FeatureLevel, Reason};
 use bessemer_hardware::{Summary, SystemInfo};
 use bessemer_runtime::chain;
@@ -29,7 +30,7 @@ pub(super) fn can_record(context: &Context) -> bool {
 
 /// Reads the BMC's report and records what is new in it. `None` if the BMC gives none.
 pub(super) async fn observe(context: &Context, job: &Job) -> Result<Option<SystemInfo>, Failure> {
-    let Some(info) = read(context, job).await else { return Ok(None) };
+    let Some((info, system)) = read(context, job).await else { return Ok(None) };
     let cause = BootChangeCause::Observed;
     let seen = identity_in(&info);
     let node = node_of(context, job)?;
@@ -49,6 +50,12 @@ pub(super) async fn observe(context: &Context, job: &Job) -> Result<Option<Syste
     );
     facts.extend(info.secure_boot.map(|enabled| MachineFact::SecureBoot(enabled, cause)));
     record(context, job, facts).await?;
+    let replica = &context.cluster.replica;
+    if let Some(path) =
+        system.filter(|it| replica.look(|state| state.chosen_system(job.node) != Some(it)))
+    {
+        super::context::observe(context, job, Observation::SystemChosen(path)).await?;
+    }
     Ok(Some(info))
 }
 
@@ -78,11 +85,12 @@ pub(super) async fn record_summary(
     record(context, job, facts.collect()).await
 }
 
-async fn read(context: &Context, job: &Job) -> Option<SystemInfo> {
+/// The report, and the system that it is about if the node names none.
+async fn read(context: &Context, job: &Job) -> Option<(SystemInfo, Option<String>)> {
     let bmc = try_bmc(context, job).ok()?;
     for attempt in 1..=ATTEMPTS {
         match bmc.system_info().await {
-            Ok(info) => return Some(info),
+            Ok(info) => return Some((info, bmc.chosen_system().await.unwrap_or_default())),
             Err(error) if error.is_retryable() && attempt < ATTEMPTS => {
                 tokio::time::sleep(RETRY_PAUSE * attempt).await;
             }

@@ -82,6 +82,10 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
         Observation::StepNeedsTime { plan, index, seconds } => {
             events.extend(extension(state, node, (*plan, *index), *seconds));
         }
+        Observation::SystemChosen(path) => {
+            let is_new = state.chosen_system(node.id) != Some(path);
+            events.extend(is_new.then(|| Event::SystemChosen { path: path.clone() }));
+        }
         Observation::Vacant => {
             events.extend(state.is_unverified(node.id).then_some(Event::VacancyConfirmed {}));
         }

@@ -831,4 +831,10 @@ pub enum Event {
         /// The sealed drive.
         config_drive: Box<ConfigDrive>,
     },
+    /// The node names none of its BMC's systems, and this one is its machine.
+    #[serde(rename = "node.system_chosen")]
+    SystemChosen {
+        /// The Redfish path.
+        path: String,
+    },
 }

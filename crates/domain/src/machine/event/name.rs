@@ -142,6 +142,7 @@ names! {
     AllocationsForgotten => "cluster.allocations_forgotten",
     ConfigDriveResealed => "node.config_drive_resealed",
     RolloutDriveResealed => "rollout.config_drive_resealed",
+    SystemChosen => "node.system_chosen",
     StepExtended => "node.step_extended",
     DuplicateChanged => "node.duplicate_changed",
     MachineMoved => "node.machine_moved",

@@ -4,7 +4,7 @@
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::ids::NodeId;
-use crate::model::node::{Duplicate, Node, SystemIdentity};
+use crate::model::node::{BmcTarget, Duplicate, Node, SystemIdentity};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Identity {
@@ -14,12 +14,18 @@ pub(crate) struct Identity {
     pub(crate) duplicate: Option<Duplicate>,
     /// The node to which an operator has moved this node's board.
     pub(crate) moved_to: Option<NodeId>,
+    /// The path of the machine at the node's BMC address.
+    pub(crate) system: Option<String>,
 }
 
 impl Identity {
     pub(super) fn fold(&mut self, node: &mut Node, change: &NodeChange<'_>) {
+        if let Event::NodeUpdated { spec, .. } = change.event() {
+            self.system.take_if(|_| BmcTarget::of(spec) != BmcTarget::of(&node.spec));
+        }
         let machine = &mut node.machine;
         match change.event() {
+            Event::SystemChosen { path } => self.system = Some(path.clone()),
             Event::IdentityRecorded { identity } => machine.identity = identity.clone(),
             Event::AgentIdentified { identity } => self.of_agent = Some(identity.clone()),
             Event::ModelRecorded { model } => machine.model = Some(model.clone()),

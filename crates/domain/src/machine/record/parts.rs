@@ -166,7 +166,7 @@ impl Parts {
     pub(crate) fn to_stored(&self) -> StoredParts {
         // No pattern has `..`, so a new field does not compile until it is stored.
         let Self {
-            identity: Identity { of_agent, duplicate, moved_to },
+            identity: Identity { of_agent, duplicate, moved_to, system: bmc_system },
             agent: Agent { revoked_tokens, is_outdated, boot },
             current,
             legacy,
@@ -201,6 +201,7 @@ impl Parts {
             inheritance,
             duplicate,
             moved_to,
+            bmc_system,
             is_power_from_backup,
             agent_boot: boot,
             source_rights,
@@ -222,6 +223,7 @@ impl Parts {
                 of_agent: stored.agent_identity,
                 duplicate: stored.duplicate,
                 moved_to: stored.moved_to,
+                system: stored.bmc_system,
             },
             agent: Agent {
                 revoked_tokens: stored.revoked_tokens,

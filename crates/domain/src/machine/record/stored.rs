@@ -148,6 +148,9 @@ pub struct StoredParts {
     /// The labels of the node's items, from feature level 8.
     #[serde(skip_serializing_if = "Tenures::is_empty")]
     pub(super) tenures: Tenures,
+    /// The path of the BMC's system, if the node names none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) bmc_system: Option<String>,
 }
 
 /// Converts a record to its stored fields and back. The pattern has no `..`, so a new field does

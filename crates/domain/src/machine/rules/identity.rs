@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::holder::duplicate_mark;
 use crate::machine::State;
+use crate::model::ids::NodeId;
 use crate::model::node::{
     Likeness, Node, Plan, PlanKind, ProvisionState, SystemIdentity, completed, differs, likeness,
 };
@@ -13,6 +14,12 @@ use crate::model::{FeatureLevel, Problem, Reason};
 pub const TOKEN_REVOKED: &str = "belongs to an agent that was given up";
 
 impl State {
+    /// The path of the BMC's system that was found to be the node's machine.
+    #[must_use]
+    pub fn chosen_system(&self, node: NodeId) -> Option<&String> {
+        self.parts(node).identity.system.as_ref()
+    }
+
     /// Compares a report with the recorded identity, by the rules of the cluster's feature level.
     #[must_use]
     pub fn compare_identity(&self, recorded: &SystemIdentity, seen: &SystemIdentity) -> Likeness {

@@ -213,10 +213,14 @@ async fn requires_system_id_with_several_systems() {
         "/Members",
         json!([link(SYSTEM), link("/redfish/v1/Systems/2")]),
     );
+    server.bend("/redfish/v1/Systems/2", "/Boot", server.shows(SYSTEM, "/Boot"));
     let error = server.machine().is_on().await.unwrap_err();
     assert!(!error.is_retryable());
     let listed = "names none: /redfish/v1/Systems/1, /redfish/v1/Systems/2";
     assert!(error.to_string().ends_with(listed), "{error}");
+
+    let chosen = server.machine().with_chosen_system(Some(SYSTEM.to_owned()));
+    assert!(!chosen.is_on().await.unwrap());
 
     let redfish = Redfish::default();
     let named = server.machine_with(&redfish, json!({"redfish_system_id": SYSTEM}));
@@ -261,4 +265,20 @@ async fn chooses_drive_by_id_in_any_listed_order() {
         boot(&server, BootDevice::Ramdisk).await;
         assert_eq!(server.shows(&format!("{SYSTEM}/VirtualMedia/2"), "/Image"), ISO, "{ids:?}");
     }
+}
+
+#[tokio::test]
+async fn unreadable_system_does_not_hide_the_only_bootable_one() {
+    let board = "/redfish/v1/Systems/HGX";
+    let server = Server::start();
+    let members = [board, SYSTEM].map(|path| json!({"@odata.id": path}));
+    server.bend("/redfish/v1/Systems", "/Members", json!(members));
+    for status in [400, 403, 404, 500, 503] {
+        server.fail("GET /redfish/v1/Systems/HGX", status, "");
+        assert_eq!(server.machine().chosen_system().await.unwrap().as_deref(), Some(SYSTEM));
+    }
+    // The baseboard alone is no machine.
+    server.bend(board, "/PowerState", json!("On"));
+    server.fail("GET /redfish/v1/Systems/1", 503, "");
+    assert!(server.machine().chosen_system().await.unwrap_err().is_retryable());
 }

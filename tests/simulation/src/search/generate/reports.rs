@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use bessemer_domain::CommandBody;
 use bessemer_domain::model::ids::{CommandId, ConductorId, Incarnation, PlanId};
 use bessemer_domain::model::node::{
     BootChangeCause, EarlyBoot, HashAlgorithm, ImageChecksum, InstallerStatus, MachineFact,
@@ -11,6 +10,7 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::progress::Checkpoint;
+use bessemer_domain::{CommandBody, FeatureLevel};
 
 use super::cluster::any_conductor;
 use super::deployments::steps;
@@ -185,6 +185,9 @@ pub(super) fn observe(run: &mut Run) {
             algorithm: HashAlgorithm::Sha256,
             value: "ef".repeat(32),
         }),
+        8 if run.state.feature_level() >= FeatureLevel::COUNTS_DISKS => {
+            Observation::SystemChosen(format!("/redfish/v1/Systems/{}", u8::from(is_found)))
+        }
         _ => Observation::UrlSecret {
             deployment: node.deployment.as_ref().map(|it| it.id).filter(|_| is_found),
             secret: run.uuid().to_string(),
