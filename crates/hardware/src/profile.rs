@@ -18,7 +18,7 @@ pub(crate) struct Profile {
     firmware_majors: &'static [&'static str],
     /// IANA enterprise numbers, which IPMI reports as the manufacturer.
     enterprise_numbers: &'static [u32],
-    /// Boot sources that mean the virtual CD, in order of preference.
+    /// Boot sources that mean the virtual CD, in order of preference, unless the BMC lists `UsbCd`.
     pub(crate) cd_sources: &'static [&'static str],
     /// A change of `Boot` must state target, duration and mode. Other BMCs refuse values that are
     /// unchanged.

@@ -1,9 +1,10 @@
 //! Actions, and what a BMC advertises about their parameters (DSP0266 9.9.5, `ActionInfo`).
 
+use reqwest::StatusCode;
 use serde_json::Value;
 
 use super::resource::Resource;
-use super::service::Service;
+use super::service::{Service, resource};
 use crate::HardwareError;
 
 /// An action of a resource.
@@ -34,12 +35,13 @@ impl Action {
         resource.required(&format!("/Actions/#{name}/target"), Self::of(resource, name), false)
     }
 
-    /// Loads the action's `ActionInfo`, if it has one.
+    /// Loads the action's `ActionInfo`, if it has one. That is only advice, so the action is tried
+    /// without one that is broken.
     pub(super) async fn with_info(mut self, service: &Service) -> Result<Self, HardwareError> {
         if let Some(path) = self.entry["@Redfish.ActionInfo"].as_str() {
             let info = match service.remembered(path) {
                 Some(info) => Some(info),
-                None => service.optional(path).await?.inspect(|info| service.remember(info)),
+                None => read_info(service, path).await?.inspect(|info| service.remember(info)),
             };
             self.parameters = info.and_then(|info| info.body["Parameters"].as_array().cloned());
         }
@@ -72,6 +74,17 @@ impl Action {
 
     pub(super) fn requires(&self, name: &str) -> bool {
         self.parameter(name).is_some_and(|parameter| parameter["Required"] == true)
+    }
+}
+
+/// Fails only if the BMC is busy or absent.
+async fn read_info(service: &Service, path: &str) -> Result<Option<Resource>, HardwareError> {
+    let answer = service.look_at(path).await?;
+    let is_broken = answer.status == StatusCode::INTERNAL_SERVER_ERROR;
+    match answer.accepted() {
+        Ok(answer) => Ok(resource(path, answer).ok()),
+        Err(error) if error.is_retryable() && !is_broken => Err(error),
+        Err(_) => Ok(None),
     }
 }
 

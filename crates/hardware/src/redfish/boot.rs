@@ -78,11 +78,17 @@ pub(super) async fn settings(
     service: &Service,
     system: &Resource,
 ) -> Result<Option<Resource>, HardwareError> {
-    let settings = match system.link("/@Redfish.Settings/SettingsObject")? {
-        Some(path) => service.find(path).await?,
-        None => None,
-    };
-    Ok(settings.filter(|it| it.body.pointer(TARGET).is_some()))
+    Ok(any_settings(service, system).await?.filter(|it| it.body.pointer(TARGET).is_some()))
+}
+
+async fn any_settings(
+    service: &Service,
+    system: &Resource,
+) -> Result<Option<Resource>, HardwareError> {
+    match system.link("/@Redfish.Settings/SettingsObject")? {
+        Some(path) => service.find(path).await,
+        None => Ok(None),
+    }
 }
 
 /// The mode of the next boot: a pending one, else the current one.
@@ -126,13 +132,20 @@ pub(super) async fn set_mode(
     }
     let minimal = json!({"BootSourceOverrideMode": allowed(system, "BootSourceOverrideMode", mode_name(mode))?});
     let place = settings.as_ref().unwrap_or(system);
-    let mut full = minimal.clone();
-    for key in ["BootSourceOverrideTarget", "BootSourceOverrideEnabled"] {
-        if let Some(value) = place.text(&format!("/Boot/{key}"))? {
+    let full = completed(place, &minimal)?;
+    patch_first(service, place, &forms(profile, minimal, full), entitled).await
+}
+
+/// A change of `Boot`, with the current values of the override's other properties.
+fn completed(place: &Resource, change: &Value) -> Result<Value, HardwareError> {
+    let mut full = change.clone();
+    for key in ["BootSourceOverrideTarget", "BootSourceOverrideEnabled", "BootSourceOverrideMode"] {
+        if let Some(value) = place.text(&format!("/Boot/{key}"))?.filter(|_| change[key].is_null())
+        {
             full[key] = value.into();
         }
     }
-    patch_first(service, place, &forms(profile, minimal, full), entitled).await
+    Ok(full)
 }
 
 /// Some BMCs refuse unchanged values, and others require them. The profile says which form to try
@@ -170,7 +183,12 @@ pub(super) fn choose(
     profile: &Profile,
     source: Source,
 ) -> Result<(&'static str, Vec<&'static str>), HardwareError> {
-    let target = allowed(system, "BootSourceOverrideTarget", source.targets(profile))?;
+    // The standard has no such target, so a BMC that lists it has added it for its virtual drive.
+    let listed = system.texts(&format!("{TARGET}@Redfish.AllowableValues"))?.unwrap_or_default();
+    let target = match source.medium {
+        Medium::Cd if listed.contains(&"UsbCd") => "UsbCd",
+        _ => allowed(system, "BootSourceOverrideTarget", source.targets(profile))?,
+    };
     let best = allowed(system, "BootSourceOverrideEnabled", source.durations())?;
     Ok((
         target,
@@ -244,7 +262,9 @@ pub(super) async fn clear_override(
     if place.text(ENABLED)?.is_none_or(|enabled| enabled == "Disabled") {
         return Ok(());
     }
-    patch_first(service, place, &[json!({"BootSourceOverrideEnabled": "Disabled"})], entitled).await
+    let minimal = json!({"BootSourceOverrideEnabled": "Disabled"});
+    let full = completed(place, &minimal)?;
+    patch_first(service, place, &[minimal, full], entitled).await
 }
 
 /// The first of `values` that the BMC allows for a property. If it lists none, all are assumed to
@@ -273,15 +293,13 @@ pub(super) async fn set_http_boot(
     source: Source,
     entitled: FenceCheck<'_>,
 ) -> Result<(), HardwareError> {
-    let settings = settings(service, system).await?;
-    service
-        .patch(
-            settings.as_ref().unwrap_or(system),
-            &json!({"Boot": {"HttpBootUri": iso}}),
-            entitled,
-        )
-        .await?
-        .accepted()?;
+    // The resource that shows the property, or else the one that has the override.
+    let settings = any_settings(service, system).await?;
+    let showing = |pointer| {
+        settings.iter().chain([system]).find(move |it| it.body.pointer(pointer).is_some())
+    };
+    let place = showing("/Boot/HttpBootUri").or_else(|| showing(TARGET)).unwrap_or(system);
+    patch_first(service, place, &[json!({"HttpBootUri": iso})], entitled).await?;
     let source = Source { medium: Medium::Network(NetworkProtocol::UefiHttp), ..source };
     set_override(service, &service.get(&system.path).await?, profile, source, entitled).await
 }

@@ -22,6 +22,7 @@ const INSERT_TIMEOUT: Duration = Duration::from_secs(600);
 
 const INSERT: &str = "#VirtualMedia.InsertMedia";
 const EJECT: &str = "#VirtualMedia.EjectMedia";
+const PROTOCOL: &str = "TransferProtocolType";
 
 /// The kind of a medium.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -248,7 +249,7 @@ async fn insert_by_action(
     // AMI requires credentials even for a server that has none.
     let credentials = vec![("UserName", json!("none")), ("Password", json!("none"))];
     let mut groups = vec![
-        (vec![("TransferProtocolType", json!(protocol_of(url)))], false),
+        (vec![(PROTOCOL, json!(protocol_of(url)))], false),
         (vec![("TransferMethod", json!("Stream"))], false),
         (credentials, false),
         (vec![("WriteProtected", json!(true))], true),
@@ -267,11 +268,16 @@ async fn insert_by_action(
             toggle(&mut body, group);
         }
     }
+    let lists_protocol = action.allowed(PROTOCOL).contains(&protocol_of(url).as_str());
     loop {
         let answer = service.post(&action.target, &Value::Object(body.clone()), entitled).await?;
         let words = answer.words_and_arguments();
-        match groups.iter().position(|(group, _)| group.iter().any(|(key, _)| words.contains(key)))
-        {
+        let group_in = |text: &str| {
+            groups.iter().position(|(group, _)| group.iter().any(|(key, _)| text.contains(key)))
+        };
+        // Some name nothing, and only list values for the protocol that they need.
+        let may_lack_protocol = lists_protocol && !body.contains_key(PROTOCOL);
+        match group_in(&words).or_else(|| group_in(PROTOCOL).filter(|_| may_lack_protocol)) {
             Some(named) if answer.is_bad_request() => toggle(&mut body, &groups.remove(named).0),
             _ => return Ok(answer),
         }

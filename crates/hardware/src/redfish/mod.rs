@@ -276,7 +276,7 @@ impl Machine {
                 firmware::set_secure_boot(service, &system, enabled, entitled).await
             }
             FirmwareChange::Update { component, url } => {
-                match update::fetch(service, component, url, entitled).await? {
+                match update::fetch(self, component, url, entitled).await? {
                     Update::Done | Update::Staged(_) => Ok(()),
                     Update::NeedsUpload => Err(system.request.failed(
                         "the BMC cannot fetch this URL; the image must be uploaded",
@@ -510,7 +510,7 @@ impl Bmc for Machine {
         url: &'a str,
         entitled: FenceCheck<'a>,
     ) -> Outcome<'a, Update> {
-        update::fetch(&self.service, component, url, entitled).boxed()
+        update::fetch(self, component, url, entitled).boxed()
     }
 
     fn upload_firmware<'a>(

@@ -37,6 +37,7 @@ impl Service {
     /// Records a response. Fails with a retryable error if the BMC only seems to lack the path.
     pub(super) async fn judge(
         &self,
+        method: &Method,
         path: &str,
         answer: Answer,
         pass: &Auth,
@@ -49,11 +50,13 @@ impl Service {
         }
         let is_missing = status.is_redirection()
             || [StatusCode::NOT_FOUND, StatusCode::UNAUTHORIZED].contains(&status);
-        if !is_missing {
+        // Nothing can be wrong with a GET that has worked before.
+        let is_refused_read = method == Method::GET && status == StatusCode::BAD_REQUEST;
+        if !is_missing && !is_refused_read {
             return Ok(answer);
         }
         let was_served = self.memory.lock().history.note_missing(path, Instant::now());
-        if was_served || self.is_restarting(&answer, pass).await? {
+        if was_served || (is_missing && self.is_restarting(&answer, pass).await?) {
             let text = format!("{}; {RESTART_HINT}", answer.status_and_target());
             return Err(answer.request.failed(text, true));
         }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bessemer_runtime::chain;
 use reqwest::header::{
-    ACCEPT, ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, HeaderName, IF_MATCH,
-    LOCATION,
+    ACCEPT, ACCEPT_ENCODING, ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG,
+    HeaderName, IF_MATCH, LOCATION,
 };
 use reqwest::{Body, Client, Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
@@ -39,6 +39,7 @@ const ODATA_VERSION: HeaderName = HeaderName::from_static("odata-version");
 pub(super) struct Content<'a> {
     pub(super) body: Option<&'a Value>,
     pub(super) if_match: Option<&'a str>,
+    pub(super) accepts_gzip: bool,
 }
 
 /// The service of one BMC.
@@ -123,7 +124,13 @@ impl Service {
 
     /// Sends a GET, and returns the response whatever its status is.
     pub(super) async fn look_at(&self, path: &str) -> Result<Answer, HardwareError> {
-        self.send(Method::GET, path, Content::default(), None).await
+        let answer = self.send(Method::GET, path, Content::default(), None).await?;
+        if answer.status != StatusCode::NOT_ACCEPTABLE {
+            return Ok(answer);
+        }
+        // Only on demand: with compression, web servers change the ETag that a PATCH needs.
+        let content = Content { accepts_gzip: true, ..Content::default() };
+        Box::pin(self.send(Method::GET, path, content, None)).await
     }
 
     /// Reads a required resource.
@@ -201,7 +208,7 @@ impl Service {
         body: &Value,
         entitled: FenceCheck<'_>,
     ) -> Result<Answer, HardwareError> {
-        let content = Content { body: Some(body), if_match: None };
+        let content = Content { body: Some(body), ..Content::default() };
         self.send(Method::POST, path, content, Some(entitled)).await
     }
 
@@ -218,7 +225,7 @@ impl Service {
         let forms = given.into_iter().chain(strong).map(Some).chain([None, Some("*")]);
         let mut refused = None;
         for if_match in forms {
-            let content = Content { body: Some(body), if_match };
+            let content = Content { body: Some(body), if_match, ..Content::default() };
             let answer = self.send(Method::PATCH, &resource.path, content, Some(entitled)).await?;
             match answer.status {
                 StatusCode::PRECONDITION_FAILED | StatusCode::PRECONDITION_REQUIRED => {
@@ -264,7 +271,7 @@ impl Service {
                 self.memory.lock().history.note_login_accepted();
             }
             if answer.status != StatusCode::UNAUTHORIZED {
-                return Box::pin(self.judge(path, answer, &pass.pass)).await;
+                return Box::pin(self.judge(&method, path, answer, &pass.pass)).await;
             }
             self.forget(&pass.pass);
             if !matches!(pass.pass, Auth::Token(_)) {
@@ -320,13 +327,16 @@ impl Service {
         &self,
         method: &Method,
         path: &str,
-        Content { body, if_match }: Content<'_>,
+        Content { body, if_match, accepts_gzip }: Content<'_>,
         pass: &Auth,
     ) -> Result<Answer, HardwareError> {
         let request = self.request(method, path);
         let mut message = self.message(&request, method, path, pass)?;
         if let Some(etag) = if_match {
             message = message.header(IF_MATCH, etag);
+        }
+        if accepts_gzip {
+            message = message.header(ACCEPT_ENCODING, "gzip");
         }
         if let Some(body) = body {
             message = message.header(CONTENT_TYPE, "application/json").body(body.to_string());

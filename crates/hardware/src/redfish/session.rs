@@ -121,7 +121,8 @@ impl Service {
         let root = self
             .exchange(&Method::GET, &self.root_path, Content::default(), &Auth::Anonymous)
             .await?;
-        let root = self.judge(&self.root_path, root, &Auth::Anonymous).await?.accepted()?;
+        let root =
+            self.judge(&Method::GET, &self.root_path, root, &Auth::Anonymous).await?.accepted()?;
         let root = resource(&self.root_path, root)?;
         // Some BMCs show only part of the root before the login.
         if ["/Systems", "/Managers"].iter().all(|link| root.body.pointer(link).is_some()) {
@@ -134,7 +135,7 @@ impl Service {
             return Ok((Auth::Basic, None));
         }
         let body = json!({"UserName": login.username, "Password": login.password});
-        let content = Content { body: Some(&body), if_match: None };
+        let content = Content { body: Some(&body), ..Content::default() };
         let path = link.unwrap_or(SESSIONS_DEFAULT);
         let answer = self.exchange(&Method::POST, path, content, &Auth::Anonymous).await?;
         if answer.status.is_success()
@@ -159,7 +160,7 @@ impl Service {
                 return Ok((Auth::Basic, None));
             }
         }
-        let answer = self.judge(path, answer, &Auth::Anonymous).await?.accepted()?;
+        let answer = self.judge(&Method::POST, path, answer, &Auth::Anonymous).await?.accepted()?;
         Err(answer.request.failed(format!("{} without X-Auth-Token", answer.status), false))
     }
 }

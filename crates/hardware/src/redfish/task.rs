@@ -18,8 +18,14 @@ use crate::{HardwareError, StagedTask};
 /// The limit for firmware and storage tasks. The step's own deadline is usually earlier.
 pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A BMC may announce a task or a job some seconds before it serves it.
-const APPEAR_TIMEOUT: Duration = Duration::from_secs(5);
+/// A BMC may announce a task or a job well before it serves it.
+const APPEAR_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A task that was served is gone once it has been missing for this long.
+const VANISH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The states of a job that waits for a restart. All but the first are Dell's.
+const SCHEDULED_STATES: [&str; 3] = ["Scheduled", "UserIntervention", "RebootPending"];
 
 /// iDRAC reports an import that changes nothing as a failure.
 const UNCHANGED_MESSAGES: [&str; 2] = ["SYS069", "No changes were applied"];
@@ -61,18 +67,18 @@ pub(super) async fn finish(
     limit: Duration,
 ) -> Result<(), HardwareError> {
     match started_by(&answer.accepted()?) {
-        Some(path) => wait(service, &path, limit).await,
+        Some(path) => follow(service, path, limit, None, APPEAR_TIMEOUT).await.map(drop),
         None => Ok(()),
     }
 }
 
-/// Waits for the end of a task.
+/// Waits for the end of a task that was served before.
 pub(super) async fn wait(
     service: &Service,
     path: &str,
     limit: Duration,
 ) -> Result<(), HardwareError> {
-    follow(service, path.to_owned(), limit, None).await.map(drop)
+    follow(service, path.to_owned(), limit, None, VANISH_TIMEOUT).await.map(drop)
 }
 
 /// Like [`finish`], but returns a task that waits for a restart of the machine: one that says so,
@@ -83,7 +89,7 @@ pub(super) async fn finish_or_stage(
     start_timeout: Duration,
 ) -> Result<Option<StagedTask>, HardwareError> {
     let Some(path) = started_by(&answer.accepted()?) else { return Ok(None) };
-    follow(service, path, LONG_TIMEOUT, Some(start_timeout)).await
+    follow(service, path, LONG_TIMEOUT, Some(start_timeout), APPEAR_TIMEOUT).await
 }
 
 async fn follow(
@@ -91,6 +97,7 @@ async fn follow(
     mut path: String,
     limit: Duration,
     start_timeout: Option<Duration>,
+    mut absence_timeout: Duration,
 ) -> Result<Option<StagedTask>, HardwareError> {
     let failed = |path: &str, text: String, retryable| {
         let request = service.request(&reqwest::Method::GET, path);
@@ -100,8 +107,12 @@ async fn follow(
     let mut backoff = Backoff::new(PAUSE, PAUSE_MAX);
     let mut last_active = Instant::now();
     while Instant::now() < deadline {
-        match read(service, &path).await? {
-            None if last_active.elapsed() < APPEAR_TIMEOUT => {}
+        let state = read(service, &path).await?;
+        if state.is_some() {
+            absence_timeout = VANISH_TIMEOUT;
+        }
+        match state {
+            None if last_active.elapsed() < absence_timeout => {}
             None if last_active.elapsed() < RECOVERY_TIMEOUT && is_listed(service, &path).await => {
             }
             // A BMC that has updated itself may have lost the task. Callers read the result back.
@@ -114,6 +125,7 @@ async fn follow(
             Some(State::Continued(job)) if same_path(&job, &path) => return Ok(None),
             Some(State::Continued(job)) => {
                 path = job;
+                absence_timeout = APPEAR_TIMEOUT;
                 last_active = Instant::now();
             }
             Some(State::Scheduled) if start_timeout.is_some() => return Ok(Some(StagedTask(path))),
@@ -219,11 +231,16 @@ pub(super) fn state_of(body: &Value) -> State {
         None | Some("Completed") => {
             job_of(body).map_or(State::Done, |job| State::Continued(own_path(job)))
         }
-        Some(state @ ("Exception" | "Killed" | "Cancelled" | "Failed" | "CompletedWithErrors")) => {
+        Some(state @ ("Exception" | "Killed" | "Cancelled" | "CompletedWithErrors")) => {
             failed(state)
         }
+        Some(state) if state.ends_with("Failed") => failed(state),
         Some(_) if is_real_time => State::Running,
-        Some(state) if state == "Scheduled" || dell["JobState"] == "Scheduled" => State::Scheduled,
+        Some(state)
+            if SCHEDULED_STATES.iter().any(|it| state == *it || dell["JobState"] == *it) =>
+        {
+            State::Scheduled
+        }
         // One part of a package may wait for a restart while another is written.
         Some("Running") if has_progress => State::Running,
         Some("Running") if asks_for_restart && body["PercentComplete"] != 100 => State::Queued,

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use super::action::{Action, protocol_of};
 use crate::firmware::SPARE_WORDS;
 
-use super::flash;
 use super::resource::{Resource, same_path};
 use super::service::Service;
+use super::{Machine, flash};
 use crate::{FenceCheck, FirmwareFile, HardwareError, StagedTask, Update};
 
 const SIMPLE_UPDATE: &str = "#UpdateService.SimpleUpdate";
@@ -110,13 +110,30 @@ fn find<'a>(components: &'a [Component], name: &str) -> Option<&'a Component> {
         .or_else(|| components.iter().find(|it| it.name == name))
 }
 
+/// The machine's system, if its BMC has others that an update of `component` could go to, and may
+/// take it as a target.
+async fn system_target(
+    machine: &Machine,
+    action: &Action,
+    component: &str,
+) -> Result<Option<String>, HardwareError> {
+    if component.eq_ignore_ascii_case("bmc") || !action.accepts("Targets") {
+        return Ok(None);
+    }
+    let own = machine.system().await?.path;
+    let is_needed = action.allows("Targets", &own)
+        && machine.system_paths().await.is_ok_and(|all| all.len() > 1);
+    Ok(is_needed.then_some(own))
+}
+
 /// Has the BMC fetch and install an image.
 pub(super) async fn fetch(
-    service: &Service,
+    machine: &Machine,
     component: &str,
     url: &str,
     entitled: FenceCheck<'_>,
 ) -> Result<Update, HardwareError> {
+    let service = &machine.service;
     let Methods { updates, fetch, upload } = Methods::read(service).await?;
     let protocol = protocol_of(url);
     let action = match fetch {
@@ -157,7 +174,19 @@ pub(super) async fn fetch(
     {
         body["UpdateComponent"] = (*kind).into();
     }
-    let answer = service.post(&action.target, &body, entitled).await?;
+    let answer = match system_target(machine, &action, component).await? {
+        Some(system) if body.get("Targets").is_none() => {
+            let mut targeted = body.clone();
+            targeted["Targets"] = json!([system]);
+            Some(service.post(&action.target, &targeted, entitled).await?)
+        }
+        Some(_) | None => None,
+    };
+    // Some take only components as targets, and do not say so.
+    let answer = match answer.filter(|it| !it.is_bad_request()) {
+        Some(answer) => answer,
+        None => service.post(&action.target, &body, entitled).await?,
+    };
     Ok(flash::follow(service, &updates, &components, answer)
         .await?
         .map_or(Update::Done, Update::Staged))

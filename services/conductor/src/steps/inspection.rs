@@ -17,7 +17,6 @@ use crate::bmc::storage::disk_of;
 
 /// Boots the agent, and applies the rules that exist when it calls back.
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
-    let firmware = firmware::inspected(context, job).await;
     let inventory = match prepare_agent::run(context, job, resume).await? {
         StepResult::Agent(inventory) if inventory != Inventory::default() => inventory,
         _ => {
@@ -26,6 +25,8 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
             return Err(Failure::new(Reason::NoInventory, message));
         }
     };
+    // Some BMCs list the firmware of network cards only while the machine runs.
+    let firmware = firmware::inspected(context, job).await;
     let node = node_of(context, job)?;
     let data = context.cluster.replica.look(|state| plugin_data(state, &node, &inventory));
     judge(context, job, inventory, data, firmware)

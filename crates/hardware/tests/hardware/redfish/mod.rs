@@ -7,6 +7,7 @@ mod dell;
 mod faults;
 mod firmware;
 mod recovery;
+mod reported;
 mod scope;
 mod server;
 mod shapes;

@@ -327,3 +327,15 @@ async fn volumes_are_kept_if_their_replacement_does_not_fit() {
     lab.site.fails(&apply(900_000), &["logical_disks[0]"]).await;
     assert_eq!(machine.bmc(|bmc| bmc.volumes().len()), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn inspection_reads_the_firmware_while_the_machine_runs() {
+    let lab = lab_with(&[]).await;
+    let machine = machine(&lab);
+    machine.enroll("").await;
+    lab.site.bmc(0).service().requests.clear();
+    machine.node("inspect", "--wait").await;
+    let requests = lab.site.bmc(0).service().requests.clone();
+    let first = |text| requests.iter().position(|it| it.contains(text)).expect(text);
+    assert!(first(r#""ResetType":"On""#) < first("FirmwareInventory"), "{requests:?}");
+}
