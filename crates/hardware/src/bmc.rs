@@ -333,6 +333,11 @@ pub trait Bmc: Debug + Send + Sync {
         self.system_info()
     }
 
+    /// The boot modes, without the other requests of [`Self::system_info`]. Read-only.
+    fn boot_modes(&self) -> Outcome<'_, crate::BootModes> {
+        Box::pin(std::future::ready(Ok(crate::BootModes::default())))
+    }
+
     /// The system that the driver has chosen among the BMC's, because the node names none.
     fn chosen_system(&self) -> Outcome<'_, Option<String>> {
         Box::pin(std::future::ready(Ok(None)))

@@ -39,4 +39,4 @@ pub use health::{Health, HealthReport, LogEntry, Sensor};
 pub use inventory::{Disk, Interface, Inventory, Summary};
 pub use raid::{Condition, StorageListing, Volume, WantedVolume};
 pub use scope::{Exchange, Scope};
-pub use system::{BootMode, BootStatus, SystemInfo};
+pub use system::{BootMode, BootModes, BootStatus, SystemInfo};

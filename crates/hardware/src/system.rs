@@ -33,3 +33,13 @@ pub struct BootStatus {
     /// Redfish's name for the latest stage, such as `MemoryInitializationStarted`.
     pub stage: Option<String>,
 }
+
+/// What a BMC says about boot modes.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct BootModes {
+    /// The mode that it shows for the next boot.
+    pub shown: Option<BootMode>,
+    /// The modes that it certainly cannot set.
+    pub lacking: Vec<BootMode>,
+}

@@ -89,6 +89,9 @@ pub fn describe(kind: &str, data: &Value) -> String {
             Some(message) => format!("warning: {message}"),
             None => format!("warning cleared: {}", text("topic")),
         },
+        "node.boot_seen" => {
+            format!("the agent booted in {} mode", data["boot"]["mode"].as_str().unwrap_or("?"))
+        }
         "node.system_chosen" => format!("the machine is the BMC's system {}", text("path")),
         "node.agent_identified" => "the agent reported the machine's identity".to_owned(),
         "node.machine_accepted" => "another machine was accepted".to_owned(),

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::erasure::Erasure;
 use crate::model::ids::{CommandId, PlanId};
-use crate::model::node::{Disk, ImageChecksum, SystemIdentity};
+use crate::model::node::{Disk, ImageChecksum, SeenBoot, SystemIdentity};
 use crate::model::survey::{Assignment, RootVolume, Survey};
 use crate::model::{FeatureLevel, Topic};
 
@@ -78,6 +78,8 @@ pub enum Observation {
     },
     /// The path of the BMC's system that is the machine, if the node names none.
     SystemChosen(String),
+    /// The mode in which the agent has just booted.
+    BootSeen(SeenBoot),
 }
 
 impl Observation {
@@ -88,7 +90,7 @@ impl Observation {
                 || survey.missing_count > 0
                 || !survey.removed_drives.is_empty();
         }
-        matches!(self, Self::RootVolume(_) | Self::SystemChosen(_))
+        matches!(self, Self::RootVolume(_) | Self::SystemChosen(_) | Self::BootSeen(_))
             || matches!(self, Self::Warning(topic, _) if topic.feature_level() == FeatureLevel::COUNTS_DISKS)
     }
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::resource::Resource;
 use super::service::Service;
 use crate::profile::Profile;
-use crate::{BootDevice, BootMode, FenceCheck, HardwareError, NetworkProtocol};
+use crate::{BootDevice, BootMode, BootModes, FenceCheck, HardwareError, NetworkProtocol};
 
 /// A boot device and its persistence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,6 +107,21 @@ pub(super) async fn mode(
     system: &Resource,
 ) -> Result<Option<BootMode>, HardwareError> {
     Ok(next_mode(system, settings(service, system).await?.as_ref()))
+}
+
+/// The shown mode, and those that [`set_mode`] would refuse.
+pub(super) async fn modes(
+    service: &Service,
+    system: &Resource,
+) -> Result<BootModes, HardwareError> {
+    let shown = mode(service, system).await?;
+    let is_lacking = |mode: &BootMode| match shown {
+        Some(shown) if shown == *mode => false,
+        None if system.body.pointer(MODE).is_none() => *mode == BootMode::Bios,
+        Some(_) | None => allowed(system, "BootSourceOverrideMode", mode_name(*mode)).is_err(),
+    };
+    let lacking = [BootMode::Bios, BootMode::Uefi].into_iter().filter(is_lacking).collect();
+    Ok(BootModes { shown, lacking })
 }
 
 /// Sets the boot mode. A BMC without the property has a machine with one mode, which is taken to be

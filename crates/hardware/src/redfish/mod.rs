@@ -413,6 +413,10 @@ impl Bmc for Machine {
         .boxed()
     }
 
+    fn boot_modes(&self) -> Outcome<'_, crate::BootModes> {
+        async { boot::modes(&self.service, &self.system().await?).await }.boxed()
+    }
+
     fn chosen_system(&self) -> Outcome<'_, Option<String>> {
         async {
             match self.system_path {

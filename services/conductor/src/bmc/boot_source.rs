@@ -4,9 +4,10 @@ use bessemer_domain::model::node::{
     BootInterface, BootOnce, DeployInterface, Deployment, Node, ProvisionState,
 };
 use bessemer_domain::model::url_secrets::UrlSecrets;
+use bessemer_domain::queries::boot_mode::{self, Purpose};
 use bessemer_hardware::{BootDevice, NetworkProtocol};
 
-use super::gate::Bmc;
+use super::gate::{Bmc, boot_mode_from_hardware, boot_mode_to_hardware};
 use super::identity::BmcError;
 use crate::http::boot_part::Part;
 use crate::http::config_drives;
@@ -59,6 +60,9 @@ pub(crate) async fn renew_boot_source(
         .deployment
         .as_deref()
         .filter(|it| runs_instance && it.spec.deploy_interface == DeployInterface::Ramdisk);
+    if deployment.is_some() || bmc.may_start_agent() {
+        keep_boot_mode(bmc).await?;
+    }
     match deployment
         .filter(|_| !node.spec.is_fake())
         .map(|deployment| media(http_url, &node, deployment, &bmc.url_secrets()))
@@ -67,6 +71,20 @@ pub(crate) async fn renew_boot_source(
         Some((None, _)) => bmc.set_boot_device(NETWORK).await,
         None if bmc.may_start_agent() => select_disk(&node, bmc).await,
         None => Ok(()),
+    }
+}
+
+/// Has the next override use the machine's mode, on a BMC that is known to show another.
+pub(crate) async fn keep_boot_mode(bmc: &Bmc<'_>) -> Result<(), BmcError> {
+    let seen = bmc.seen_boot().filter(|it| it.shown.is_some_and(|shown| shown != it.mode));
+    let Some(node) = bmc.node().filter(|_| seen.is_some()) else { return Ok(()) };
+    let modes = bmc.boot_modes().await?;
+    let shown = modes.shown.map(boot_mode_from_hardware);
+    match boot_mode::choose(&node, seen, shown, Purpose::Request) {
+        Ok(Some(mode)) if !modes.lacking.contains(&boot_mode_to_hardware(mode)) => {
+            bmc.set_boot_mode(mode).await
+        }
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 

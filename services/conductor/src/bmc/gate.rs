@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bessemer_domain::State;
 use bessemer_domain::model::ids::{ConductorId, NodeId, PlanId};
-use bessemer_domain::model::node::{BootMode, JsonMap, Node, NodeSpec, StepStatus};
+use bessemer_domain::model::node::{BootMode, JsonMap, Node, NodeSpec, SeenBoot, StepStatus};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::url_secrets::UrlSecrets;
 use bessemer_domain::queries::network::{check_start, may_start_agent};
@@ -275,6 +275,14 @@ impl Bmc<'_> {
     /// The machine's identity and boot settings. Changes nothing.
     pub(crate) async fn system_info(&self) -> Result<SystemInfo, HardwareError> {
         self.machine.system_info().await
+    }
+
+    pub(crate) async fn boot_modes(&self) -> Result<hardware::BootModes, HardwareError> {
+        self.machine.boot_modes().await
+    }
+
+    pub(super) fn seen_boot(&self) -> Option<SeenBoot> {
+        self.cluster.replica.look(|state| state.seen_boot(self.node))
     }
 
     pub(crate) async fn chosen_system(&self) -> Result<Option<String>, HardwareError> {

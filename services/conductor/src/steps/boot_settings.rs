@@ -1,18 +1,15 @@
-//! Sets the boot mode and Secure Boot before a machine is powered on. Only a deployment, and the
-//! return from a failed one, changes the mode.
+//! Sets the boot mode and Secure Boot before a machine is powered on.
 
 use bessemer_domain::Reason;
 use bessemer_domain::model::Topic;
-use bessemer_domain::model::node::{
-    BootChangeCause, BootMode, BootRequest, MachineFact, Node, PlanKind, Step,
-};
+use bessemer_domain::model::node::{BootChangeCause, BootMode, BootRequest, MachineFact, Node};
 use bessemer_domain::model::observation::Observation;
-use bessemer_domain::queries::readiness::image::choose_mode;
 use bessemer_hardware::{FirmwareChange, SystemInfo};
 
+use super::boot_mode::check_recordable;
 use super::context::{Context, bmc, node_of, observe, read};
 use super::job::{Failure, Job};
-use super::{boot_check, machine, read_back};
+use super::{boot_mode, machine, read_back};
 use crate::bmc::gate::boot_mode_from_hardware;
 
 /// The system that a machine is about to boot.
@@ -27,7 +24,7 @@ pub(super) enum Booting {
 /// Records what the BMC reports, and changes the settings that the plan needs changed.
 pub(super) async fn apply(context: &Context, job: &Job, booting: Booting) -> Result<(), Failure> {
     let node = node_of(context, job)?;
-    let deploys = node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Deploy);
+    let deploys = boot_mode::deploys(&node);
     let request = match BootRequest::of(&node.spec) {
         Err(invalid) if deploys => return Err(invalid.into()),
         request => request.unwrap_or_default(),
@@ -51,11 +48,9 @@ pub(super) async fn apply(context: &Context, job: &Job, booting: Booting) -> Res
     if secure_boot == Some(false) {
         disable_secure_boot(context, job, &info).await?;
     }
-    let current = info.boot_mode.map(boot_mode_from_hardware).or(node.machine.boot_mode);
-    let mode =
-        if deploys { deployment_mode(context, job, &node, current).await? } else { restored.mode };
-    if let Some(mode) = mode {
-        set_mode(context, job, current, mode).await?;
+    let shown = info.boot_mode.map(boot_mode_from_hardware);
+    if let Some(mode) = boot_mode::choose(context, job, &node, shown, restored.mode).await? {
+        boot_mode::set(context, job, shown.or(node.machine.boot_mode), mode).await?;
     }
     if secure_boot == Some(true) && info.secure_boot != Some(true) {
         enable_secure_boot(context, job).await?;
@@ -73,7 +68,7 @@ pub(super) async fn hold(
     mode: Option<BootMode>,
 ) -> Result<bool, Failure> {
     let node = node_of(context, job)?;
-    if !node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Deploy) {
+    if !boot_mode::deploys(&node) {
         return Ok(true);
     }
     if BootRequest::of(&node.spec)?.secure_boot == Some(false)
@@ -81,58 +76,8 @@ pub(super) async fn hold(
     {
         return Ok(false);
     }
-    Ok(deployment_mode(context, job, &node, mode).await?.is_none_or(|wanted| Some(wanted) == mode))
-}
-
-/// The mode is chosen for a deployment's first boot. Later boots repeat it: some BMCs forget it
-/// with a one-time override.
-async fn deployment_mode(
-    context: &Context,
-    job: &Job,
-    node: &Node,
-    current: Option<BootMode>,
-) -> Result<Option<BootMode>, Failure> {
-    if matches!(job.step, Step::Deploy | Step::RunInstaller | Step::BootRamdisk) {
-        let disk = boot_check::prepared_disk(context, job).await?;
-        Ok(choose_mode(node, current, disk.as_ref())?)
-    } else {
-        Ok(BootRequest::of(&node.spec)?.mode.or(node.machine.boot_mode))
-    }
-}
-
-/// Changes the boot mode for a deployment, unless it is `current`.
-pub(super) async fn set_mode(
-    context: &Context,
-    job: &Job,
-    current: Option<BootMode>,
-    mode: BootMode,
-) -> Result<(), Failure> {
-    if current == Some(mode) {
-        return Ok(());
-    }
-    if current.is_some() {
-        check_recordable(context, "boot mode")?;
-    }
-    let bmc = bmc(context, job)?;
-    match job.retry(async || bmc.set_boot_mode(mode).await).await {
-        Ok(()) => {
-            machine::record(
-                context,
-                job,
-                vec![MachineFact::BootMode(mode, BootChangeCause::Deployment)],
-            )
-            .await
-        }
-        // A BMC that knows no modes may well have a machine in this one. The agent reports how it
-        // booted.
-        Err(failure)
-            if current.is_none() && matches!(job.step, Step::Deploy | Step::PrepareImage) =>
-        {
-            tracing::warn!(node.id = %job.node, error = failure.message, "boot mode not set");
-            Ok(())
-        }
-        Err(failure) => Err(failure),
-    }
+    let wanted = boot_mode::choose(context, job, &node, mode, None).await?;
+    Ok(wanted.is_none_or(|wanted| Some(wanted) == mode))
 }
 
 /// Disables Secure Boot if a deployment enabled it.
@@ -150,7 +95,7 @@ pub(super) async fn restore(context: &Context, job: &Job) -> Result<(), Failure>
 }
 
 fn is_off_for_agent(node: &Node) -> bool {
-    let deploys = node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Deploy);
+    let deploys = boot_mode::deploys(node);
     node.machine.secure_boot_by_deployment
         || (deploys && BootRequest::of(&node.spec).is_ok_and(|it| it.secure_boot == Some(false)))
 }
@@ -213,17 +158,6 @@ async fn disable_secure_boot(
     }
     machine::record(context, job, vec![MachineFact::SecureBoot(false, BootChangeCause::Deployment)])
         .await
-}
-
-/// Every change of a boot setting is an event.
-fn check_recordable(context: &Context, setting: &str) -> Result<(), Failure> {
-    if machine::can_record(context) {
-        return Ok(());
-    }
-    let message = format!(
-        "the deployment must change the machine's {setting}, which the cluster can record only once all members are upgraded"
-    );
-    Err(Failure::new(Reason::FeatureLevelTooLow, message))
 }
 
 /// The BMC shows Secure Boot as enabled until the start that disables it.

@@ -30,7 +30,7 @@ use super::image_request::{image_of, prepare_request, source_access};
 use super::job::{AttemptError, Failure, Job};
 use super::relay::{self, Relay};
 use super::{
-    agent_task, boot_agent, boot_check, boot_settings, config_drive, python_agent, standby, survey,
+    agent_task, boot_agent, boot_check, boot_mode, config_drive, python_agent, standby, survey,
 };
 use crate::images::PrepareError;
 
@@ -169,7 +169,7 @@ pub(super) async fn write(
             if deployment_of(context, job)?.image.is_none()
                 && let Some(mode) = boot_check::after_write(&node, &report)?
             {
-                boot_settings::set_mode(context, job, node.machine.boot_mode, mode).await?;
+                boot_mode::set(context, job, node.machine.boot_mode, mode).await?;
             }
             Ok(StepResult::Written(write_report_from_proto(report)))
         }

@@ -4,6 +4,7 @@ use bessemer_domain::model::node::{
     BootChangeCause, Likeness, MachineFact, MachineModel, Node, Plan,
 };
 use bessemer_domain::model::observation::Observation;
+use bessemer_domain::queries::boot_mode;
 use bessemer_domain::{CommandBody, FeatureLevel, Reason};
 use bessemer_hardware::{Summary, SystemInfo};
 use bessemer_runtime::chain;
@@ -45,9 +46,9 @@ pub(super) async fn observe(context: &Context, job: &Job) -> Result<Option<Syste
             context.cluster.replica.look(|state| state.completed_identity(recorded, seen));
         facts.push(MachineFact::Identity(identity));
     }
-    facts.extend(
-        info.boot_mode.map(|mode| MachineFact::BootMode(boot_mode_from_hardware(mode), cause)),
-    );
+    let seen_boot = context.cluster.replica.look(|state| state.seen_boot(job.node));
+    let mode = boot_mode::of_machine(seen_boot, info.boot_mode.map(boot_mode_from_hardware));
+    facts.extend(mode.map(|mode| MachineFact::BootMode(mode, cause)));
     facts.extend(info.secure_boot.map(|enabled| MachineFact::SecureBoot(enabled, cause)));
     record(context, job, facts).await?;
     let replica = &context.cluster.replica;

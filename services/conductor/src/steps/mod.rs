@@ -8,6 +8,7 @@ mod before_erase;
 mod bmc_media;
 mod boot_agent;
 mod boot_check;
+mod boot_mode;
 mod boot_settings;
 mod boot_time;
 mod boot_wait;

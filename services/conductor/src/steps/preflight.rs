@@ -14,7 +14,8 @@ use tokio::time::timeout;
 use super::context::observe;
 use super::context::{Context, bmc, deploy_plan, node_if, read};
 use super::job::{Failure, Job};
-use super::{config_drive, image, machine, playbook, ramdisk, vacancy};
+use super::{boot_mode, config_drive, image, machine, playbook, ramdisk, vacancy};
+use crate::bmc::gate::boot_mode_from_hardware;
 use crate::http::boot_media::Boot;
 use crate::http::boot_part::Part;
 use crate::http::network_boot;
@@ -160,7 +161,9 @@ pub(super) async fn check_machine(context: &Context, job: &Job) -> Result<(), Fa
         // The settings to return to, if the rebuild fails.
         let is_untouched = read(context, job, |state, node| state.is_system_untouched(node.id))?;
         if is_untouched && deploy_plan(&node).is_some() && !machine::is_simulated(&node) {
-            machine::observe(context, job).await?;
+            let shown = machine::observe(context, job).await?.and_then(|it| it.boot_mode);
+            let shown = shown.map(boot_mode_from_hardware);
+            Box::pin(boot_mode::for_deployment(context, job, &node, shown)).await?;
         }
         // The update that this plan repeats may have outlived its step.
         if node.plan.iter().flat_map(|plan| &plan.steps).any(|it| it.step.interface() == "firmware")

@@ -1,18 +1,21 @@
 //! The steps that start the agent for a plan.
 
-use bessemer_domain::model::node::{BootChangeCause, MachineFact, Step, StepResult};
+use bessemer_domain::model::node::{Step, StepResult};
 
 use super::boot_agent::{RETURN_LIMIT, booted, connected};
 use super::context::{Context, bmc, node_of, read};
 use super::job::{AttemptError, Failure, Job};
 use super::{
-    before_erase, boot_check, boot_settings, checkpoint, disks, machine, plugin, standby, vacancy,
+    before_erase, boot_check, boot_mode, boot_settings, checkpoint, disks, machine, plugin,
+    standby, vacancy,
 };
 use crate::bmc::identity::BmcError;
 
 /// Boots the agent, unless one is on standby or reconnects after a takeover. Fails before anything
 /// is written if the agent lacks a step of the plan.
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
+    // Somebody may have changed the BMC's mode since an idle agent was booted.
+    let was_idle = read(context, job, |_, node| node.has_idle_agent())?;
     let session = if read(context, job, |_, node| node.has_standby_agent())? {
         match standby::reuse(context, job).await? {
             Some(session) => session,
@@ -34,14 +37,15 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
         confirmed => confirmed.map_err(AttemptError::from),
     })
     .await?;
+    let is_new = !was_idle && !machine::is_simulated(&node);
+    if let Some(mode) = session.boot_mode.filter(|_| is_new || node.machine.boot_mode.is_none()) {
+        Box::pin(boot_mode::record_boot(context, job, mode)).await?;
+    }
     boot_settings::confirm_for_agent(context, job).await?;
     plugin::check_offered_by(context, &session, &node)?;
     if job.step == Step::Deploy {
         boot_check::before_write(context, job, &session).await?;
         plugin::add_agent_steps(context, job, &session, &node).await?;
-    } else if let Some(mode) = session.boot_mode.filter(|_| node.machine.boot_mode.is_none()) {
-        machine::record(context, job, vec![MachineFact::BootMode(mode, BootChangeCause::Observed)])
-            .await?;
     }
     let inventory = disks::inventory(context, job, session.clone()).await?;
     Box::pin(vacancy::check_disks(context, job, &session)).await?;

@@ -73,3 +73,33 @@ async fn secure_boot_of_a_deployment_ends_with_it() {
     site.succeeds("node undeploy n --wait").await;
     assert_eq!(site.bmc(0).shows(SECURE_BOOT, "/SecureBootEnable"), false);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_boot_has_the_named_mode() {
+    let site = available("--property capabilities=boot_mode:uefi").await;
+    let deploy = deploy(&placed(&site.cluster));
+    let work = ["node inspect n --wait", "node clean n --clean-step erase_devices_metadata --wait"];
+    site.succeeds("node manage n --wait").await;
+    for command in work.into_iter().chain([format!("{deploy} --provide").as_str()]) {
+        // Some BMCs show this whenever no override is set.
+        site.bmc(0).bend(SYSTEM, MODE, "Legacy".into());
+        site.succeeds(command).await;
+        assert_eq!(site.bmc(0).shows(SYSTEM, MODE), "UEFI", "{command}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mode_that_the_bmc_lacks_leaves_the_system_running() {
+    let site = available("").await;
+    site.bmc(0).bend(SYSTEM, &format!("{MODE}@Redfish.AllowableValues"), ["UEFI"].into());
+    site.succeeds("node set n --property skip_boot_check=true").await;
+    site.succeeds(&deploy(&placed(&site.cluster))).await;
+    site.succeeds("node set n --property skip_boot_check=false").await;
+    let orders = site.bmc(0).orders();
+    let rebuild = |image| deploy(image).replace("node deploy", "node rebuild");
+    let legacy = legacy_image(&site);
+    site.fails(&rebuild(&legacy), &["IMAGE_NOT_BOOTABLE", "only in bios mode"]).await;
+    site.succeeds("node set n --property capabilities=boot_mode:bios").await;
+    site.fails(&rebuild(&legacy), &["BOOT_MODE_NOT_APPLIED", "from uefi to bios"]).await;
+    assert_eq!(site.bmc(0).orders(), orders);
+}

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::decision::Decision;
 use crate::machine::rules::identity::describe_change;
 use crate::machine::{Event, State, Subject};
-use crate::model::ids::PlanId;
+use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{Disk, Likeness, Node, StepStatus, SystemIdentity};
 use crate::model::observation::Observation;
 use crate::model::survey::{Assignment, Survey};
@@ -32,12 +32,7 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
         }
         Observation::Warning(topic, message) => events.extend(warn(*topic, message.clone())),
         Observation::OtherConfigDrives(disks) => {
-            let names = disks.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-            let message = format!(
-                "an old config drive is on disk {names}, and the system may take its name and \
-                 keys from there; remove that partition, or clean the node"
-            );
-            events.extend(warn(Topic::ConfigDrive, (!disks.is_empty()).then_some(message)));
+            events.extend(warn(Topic::ConfigDrive, other_config_drives(disks)));
         }
         Observation::SourceChecksum(checksum) => {
             if state.source_checksum(node.id).is_none() {
@@ -66,13 +61,7 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
             events.extend(super::network::reported(state, node, *id, failure.as_deref()));
         }
         Observation::UrlSecret { deployment, secret } => {
-            let held = node.deployment.as_ref().map(|it| it.id);
-            if deployment.is_none_or(|id| held == Some(id) && !state.url_secrets(node.id).has(id)) {
-                events.push(Event::UrlSecretChosen {
-                    deployment: *deployment,
-                    secret: secret.clone(),
-                });
-            }
+            events.extend(url_secret(state, node, *deployment, secret));
         }
         Observation::Interrupting(plan) => events.extend(interruption(state, node, *plan)?),
         Observation::InterruptionRefused(plan) => {
@@ -85,6 +74,10 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
         Observation::SystemChosen(path) => {
             let is_new = state.chosen_system(node.id) != Some(path);
             events.extend(is_new.then(|| Event::SystemChosen { path: path.clone() }));
+        }
+        Observation::BootSeen(boot) => {
+            let is_new = state.seen_boot(node.id) != Some(*boot);
+            events.extend(is_new.then_some(Event::BootSeen { boot: *boot }));
         }
         Observation::Vacant => {
             events.extend(state.is_unverified(node.id).then_some(Event::VacancyConfirmed {}));
@@ -101,6 +94,27 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
 fn warning(state: &State, node: &Node, topic: Topic, message: Option<String>) -> Option<Event> {
     let is_new = state.warnings(node.id).get(&topic) != message.as_ref();
     is_new.then_some(Event::WarningChanged { topic, message })
+}
+
+fn other_config_drives(disks: &[Disk]) -> Option<String> {
+    let names = disks.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let message = format!(
+        "an old config drive is on disk {names}, and the system may take its name and keys from \
+         there; remove that partition, or clean the node"
+    );
+    (!disks.is_empty()).then_some(message)
+}
+
+fn url_secret(
+    state: &State,
+    node: &Node,
+    deployment: Option<CommandId>,
+    secret: &str,
+) -> Option<Event> {
+    let held = node.deployment.as_ref().map(|it| it.id);
+    deployment
+        .is_none_or(|id| held == Some(id) && !state.url_secrets(node.id).has(id))
+        .then(|| Event::UrlSecretChosen { deployment, secret: secret.to_owned() })
 }
 
 fn bmc_identity(state: &State, node: &Node, seen: &SystemIdentity) -> Vec<Event> {

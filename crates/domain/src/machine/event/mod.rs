@@ -837,4 +837,10 @@ pub enum Event {
         /// The Redfish path.
         path: String,
     },
+    /// An agent has booted in another mode than the last one, or the BMC showed another meanwhile.
+    #[serde(rename = "node.boot_seen")]
+    BootSeen {
+        /// The two modes.
+        boot: crate::model::node::SeenBoot,
+    },
 }

@@ -143,6 +143,7 @@ names! {
     ConfigDriveResealed => "node.config_drive_resealed",
     RolloutDriveResealed => "rollout.config_drive_resealed",
     SystemChosen => "node.system_chosen",
+    BootSeen => "node.boot_seen",
     StepExtended => "node.step_extended",
     DuplicateChanged => "node.duplicate_changed",
     MachineMoved => "node.machine_moved",

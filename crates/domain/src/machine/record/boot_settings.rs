@@ -1,9 +1,10 @@
-//! The boot settings of a deployed system, with which `abort` starts it again.
+//! The boot settings of a deployed system, with which `abort` starts it again, and the last boot
+//! that an agent has reported.
 
 use serde::{Deserialize, Serialize};
 
 use crate::machine::Event;
-use crate::model::node::{BootChangeCause, BootMode, ManagementChange, Node};
+use crate::model::node::{BootChangeCause, BootMode, ManagementChange, Node, SeenBoot};
 
 /// The boot settings with which a system ran. An unknown one is `None`. The names are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -41,5 +42,17 @@ impl BootSettings {
             }
             _ => {}
         }
+    }
+}
+
+pub(super) fn fold_seen_boot(seen: &mut Option<SeenBoot>, event: &Event) {
+    match event {
+        Event::BootSeen { boot } => *seen = Some(*boot),
+        Event::BootModeChanged { mode, .. }
+        | Event::ManagementChanged { change: ManagementChange::BootMode(mode) } => {
+            seen.take_if(|it| it.mode != *mode);
+        }
+        Event::MachineAccepted { .. } | Event::MachineMoved { .. } => *seen = None,
+        _ => {}
     }
 }

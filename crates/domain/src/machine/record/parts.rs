@@ -17,7 +17,7 @@ use crate::machine::{Event, Hold, StoredParts, legacy};
 use crate::model::FeatureLevel;
 use crate::model::ids::CommandId;
 use crate::model::network::Attachment;
-use crate::model::node::{ConfigDrive, Deployment, DriveSlot, Node, PlanKind};
+use crate::model::node::{ConfigDrive, Deployment, DriveSlot, Node, PlanKind, SeenBoot};
 
 /// The private parts of a node's record.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -29,6 +29,7 @@ pub(crate) struct Parts {
     pub(crate) legacy: legacy::Storage,
     pub(crate) inheritance: Inheritance,
     pub(crate) is_power_from_backup: bool,
+    pub(crate) seen_boot: Option<SeenBoot>,
     pub(crate) firmware: FirmwareUpdates,
     pub(crate) network: Attachment,
     /// Of this and `tenures`, one is empty; see [`Self::tenancy`].
@@ -141,6 +142,7 @@ impl Parts {
         let has_remains = self.tenancy(change.level).has_remains(node);
         bmc::fold(node, self.hold.as_ref(), has_remains, change);
         super::power::fold(&mut self.is_power_from_backup, change);
+        super::boot_settings::fold_seen_boot(&mut self.seen_boot, change.event());
         self.identity.fold(node, change);
         network::fold(&mut self.network, node, change);
         self.erasure.fold(change);
@@ -172,6 +174,7 @@ impl Parts {
             legacy,
             inheritance,
             is_power_from_backup,
+            seen_boot,
             firmware: FirmwareUpdates { may_be_running, installed },
             network,
             tenancy,
@@ -202,6 +205,7 @@ impl Parts {
             duplicate,
             moved_to,
             bmc_system,
+            seen_boot,
             is_power_from_backup,
             agent_boot: boot,
             source_rights,
@@ -234,6 +238,7 @@ impl Parts {
             legacy,
             inheritance: stored.inheritance,
             is_power_from_backup: stored.is_power_from_backup,
+            seen_boot: stored.seen_boot,
             firmware: FirmwareUpdates {
                 may_be_running: stored.may_be_flashing,
                 installed: stored.flashed,

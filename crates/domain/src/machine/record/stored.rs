@@ -19,7 +19,7 @@ use crate::model::disks::Hints;
 use crate::model::erasure::ChainedReport;
 use crate::model::ids::{CommandId, NodeId};
 use crate::model::network::Attachment;
-use crate::model::node::{Deployment, Disk, Duplicate, ImageChecksum, SystemIdentity};
+use crate::model::node::{Deployment, Disk, Duplicate, ImageChecksum, SeenBoot, SystemIdentity};
 use crate::model::survey::{PreviewedDisks, RootVolume, Survey};
 use crate::model::url_secrets::UrlSecrets;
 use crate::model::{Timestamp, Topic};
@@ -151,6 +151,9 @@ pub struct StoredParts {
     /// The path of the BMC's system, if the node names none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) bmc_system: Option<String>,
+    /// The last boot that an agent has reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) seen_boot: Option<SeenBoot>,
 }
 
 /// Converts a record to its stored fields and back. The pattern has no `..`, so a new field does

@@ -20,6 +20,12 @@ impl State {
         self.parts(node).identity.system.as_ref()
     }
 
+    /// The last boot that an agent has reported, unless another mode was set since.
+    #[must_use]
+    pub fn seen_boot(&self, node: NodeId) -> Option<crate::model::node::SeenBoot> {
+        self.parts(node).seen_boot
+    }
+
     /// Compares a report with the recorded identity, by the rules of the cluster's feature level.
     #[must_use]
     pub fn compare_identity(&self, recorded: &SystemIdentity, seen: &SystemIdentity) -> Likeness {

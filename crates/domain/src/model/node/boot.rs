@@ -50,6 +50,25 @@ impl FromStr for BootMode {
     }
 }
 
+/// The last boot whose mode an agent has reported. The names are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct SeenBoot {
+    /// The mode in which the agent ran.
+    pub mode: BootMode,
+    /// The mode that the BMC showed meanwhile, if any.
+    pub shown: Option<BootMode>,
+}
+
+impl SeenBoot {
+    /// A boot in `mode`, during which the BMC showed `shown`.
+    #[must_use]
+    pub const fn new(mode: BootMode, shown: Option<BootMode>) -> Self {
+        Self { mode, shown }
+    }
+}
+
 /// The boot settings that a node requests. `instance_info` takes precedence over `properties`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BootRequest {

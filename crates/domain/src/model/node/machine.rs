@@ -179,7 +179,7 @@ impl Machine {
 pub enum BootChangeCause {
     /// The BMC or the agent reported a value other than the recorded one.
     Observed,
-    /// A conductor changed it for a deployment.
+    /// A conductor changed it for a deployment, or for another boot.
     Deployment,
 }
 

@@ -52,7 +52,7 @@ use crate::model::ids::{AllocationId, ConductorId, Incarnation, NodeId, NodeName
 use crate::model::{FeatureLevel, Invalid, Revision, Timestamp};
 
 pub(crate) use bmc_target::BmcTarget;
-pub use boot::{BootMode, BootRequest, ImageBoot, SKIP_BOOT_CHECK, capabilities};
+pub use boot::{BootMode, BootRequest, ImageBoot, SKIP_BOOT_CHECK, SeenBoot, capabilities};
 
 pub use super::json::JsonMap;
 pub use boot_interface::BootInterface;

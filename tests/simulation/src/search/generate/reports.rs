@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use bessemer_domain::model::ids::{CommandId, ConductorId, Incarnation, PlanId};
 use bessemer_domain::model::node::{
-    BootChangeCause, EarlyBoot, HashAlgorithm, ImageChecksum, InstallerStatus, MachineFact,
-    MachineHealth, MachineModel, ManagementRequest, Node, PowerState, StepReport, StepResult,
-    StepStatus,
+    BootChangeCause, BootMode, EarlyBoot, HashAlgorithm, ImageChecksum, InstallerStatus,
+    MachineFact, MachineHealth, MachineModel, ManagementRequest, Node, PowerState, SeenBoot,
+    StepReport, StepResult, StepStatus,
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::progress::Checkpoint;
@@ -180,7 +180,9 @@ pub(super) fn observe(run: &mut Run) {
         3 => Observation::Vacant,
         4 => Observation::OtherConfigDrives(Vec::from_iter(is_found.then_some(disk))),
         5 => Observation::MissingDrivers(Vec::from_iter(is_found.then(|| "8086:2922".to_owned()))),
-        6 => Observation::SecureBootDeferred,
+        6 if !is_found && run.state.feature_level() >= FeatureLevel::COUNTS_DISKS => {
+            Observation::BootSeen(SeenBoot::new(BootMode::Uefi, Some(BootMode::Bios)))
+        }
         7 => Observation::SourceChecksum(ImageChecksum::Digest {
             algorithm: HashAlgorithm::Sha256,
             value: "ef".repeat(32),
@@ -188,6 +190,7 @@ pub(super) fn observe(run: &mut Run) {
         8 if run.state.feature_level() >= FeatureLevel::COUNTS_DISKS => {
             Observation::SystemChosen(format!("/redfish/v1/Systems/{}", u8::from(is_found)))
         }
+        6 => Observation::SecureBootDeferred,
         _ => Observation::UrlSecret {
             deployment: node.deployment.as_ref().map(|it| it.id).filter(|_| is_found),
             secret: run.uuid().to_string(),
