@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use bessemer_domain::Invalid;
 use bessemer_domain::model::ids::NodeName;
 use bessemer_domain::model::node::{
-    BootInterface, DeployInterface, FieldChange, JsonMap, NodeSpec, RaidConfig, StaticNetwork,
-    Trait,
+    BootInterface, DeployInterface, FieldChange, JsonMap, NodeSpec, RaidConfig, RaidLayout,
+    StaticNetwork, Trait,
 };
 use bessemer_proto::v1;
 use prost_types::Struct;
@@ -91,7 +91,7 @@ pub fn from_proto(spec: Option<&v1::NodeSpec>) -> Result<NodeSpec, Invalid> {
         chassis: optional("spec.chassis_id", &spec.chassis_id)?,
         parent_node: optional("spec.parent_node", &spec.parent_node)?,
         traits: traits(spec)?,
-        target_raid_config: target_raid_config(spec)?,
+        target_raid_config: target_raid_config(spec, &NodeSpec::default())?,
         network_data: network_data(spec)?,
         protected: spec.protected.then(|| protected_reason(spec)).transpose()?,
         retired: spec.retired.then(|| retired_reason(spec)).transpose()?,
@@ -255,7 +255,7 @@ fn field_changes(
         "chassis_id" => FieldChange::Chassis(optional("spec.chassis_id", &spec.chassis_id)?),
         "parent_node" => FieldChange::ParentNode(optional("spec.parent_node", &spec.parent_node)?),
         "traits" => FieldChange::Traits(traits(spec)?),
-        "target_raid_config" => FieldChange::TargetRaidConfig(target_raid_config(spec)?),
+        "target_raid_config" => FieldChange::TargetRaidConfig(target_raid_config(spec, current)?),
         "network_data" => FieldChange::NetworkData(network_data(spec)?),
         "protected" => FieldChange::Protected(spec.protected),
         "protected_reason" => FieldChange::ProtectedReason(protected_reason(spec)?),
@@ -378,10 +378,18 @@ fn trait_named(name: &str) -> Result<Trait, Invalid> {
     name.parse().map_err(|invalid: Invalid| invalid.under("spec"))
 }
 
-fn target_raid_config(spec: &v1::NodeSpec) -> Result<Option<RaidConfig>, Invalid> {
+fn target_raid_config(
+    spec: &v1::NodeSpec,
+    current: &NodeSpec,
+) -> Result<Option<RaidConfig>, Invalid> {
     let field = "spec.target_raid_config";
     let given = json::from_proto(field, spec.target_raid_config.as_ref())?;
-    RaidConfig::read(given).map_err(|invalid| invalid.under("spec"))
+    let config = RaidConfig::read(given.clone()).map_err(|invalid| invalid.under("spec"))?;
+    // Without its document, a layout that names no controller would become software RAID.
+    let interface = spec.interfaces.get("raid").or_else(|| current.interfaces.get("raid"));
+    let is_for_controller = interface.is_some_and(|it| it.ends_with("redfish"))
+        && RaidLayout::parse(&given).is_ok_and(|it| it.named_kind().is_none());
+    Ok(if is_for_controller { Some(RaidConfig::as_given(given)) } else { config })
 }
 
 /// Validated for the ramdisk, and stored unchanged.

@@ -2,8 +2,8 @@
 
 use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{
-    Argument, ArgumentType, FirmwareStep, OfferedStep, REQUESTED_STEPS_MAX, RequestedStep,
-    STEP_LIMIT_SECONDS_MAX, UniversalStep,
+    ApplyRaid, Argument, ArgumentType, FirmwareStep, OfferedStep, REQUESTED_STEPS_MAX,
+    RequestedStep, STEP_LIMIT_SECONDS_MAX, UniversalStep,
 };
 use bessemer_proto::v1;
 
@@ -113,6 +113,14 @@ fn one_from_proto(
         return Err(Invalid::new(&format!("args.{name}"), mask::MASK, reason));
     }
     let name = name_from_proto(step)?;
+    if name == "raid.apply_configuration"
+        && let Ok(apply) = serde_json::from_value::<ApplyRaid>(args.clone().into())
+    {
+        apply.entries().map_err(|error| {
+            let reason = format!("{error} (this step makes only the volumes of controllers)");
+            Invalid::new("args.raid_config", "…", reason)
+        })?;
+    }
     let unless_told = name.starts_with(BURN_IN).then_some(STEP_LIMIT_SECONDS_MAX);
     let limit_seconds = Some(step.limit_seconds).filter(|limit| *limit != 0).or(unless_told);
     Ok(RequestedStep { step: name, args, priority, limit_seconds })

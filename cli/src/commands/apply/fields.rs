@@ -1,5 +1,6 @@
 //! Compares the fields of a manifest with those of a node, without I/O.
 
+use bessemer_domain::model::node::{RaidConfig, RaidLayout};
 use bessemer_proto::v1::{DeploymentSpec, NodeSpec};
 use prost_types::Struct;
 use prost_types::value::Kind;
@@ -44,17 +45,14 @@ pub(super) fn changed(wanted: &NodeSpec, named: &[String], current: &NodeSpec) -
     let mut paths = Vec::new();
     for (field, value) in fields {
         let now = known.get(&field).unwrap_or(&Value::Null);
-        let others = match field.as_str() {
-            "target_raid_config" => OtherKeys::Added,
-            _ => OtherKeys::Removed,
-        };
         match &value {
+            Value::Object(wanted) if field == "target_raid_config" && is_same_raid(wanted, now) => {
+            }
             Value::Object(keys) if OBJECTS.contains(&field.as_str()) => {
-                let keys =
-                    keys.iter().filter(|(key, value)| !matches_manifest(value, &now[*key], others));
+                let keys = keys.iter().filter(|(key, value)| !matches_manifest(value, &now[*key]));
                 paths.extend(keys.map(|(key, _)| format!("spec.{field}.{key}")));
             }
-            value if !matches_manifest(value, now, others) => paths.push(format!("spec.{field}")),
+            value if !matches_manifest(value, now) => paths.push(format!("spec.{field}")),
             _ => {}
         }
     }
@@ -79,31 +77,27 @@ pub(super) fn changed(wanted: &NodeSpec, named: &[String], current: &NodeSpec) -
     paths
 }
 
-/// The meaning of keys that the node's object has and the manifest's lacks.
-#[derive(Debug, Clone, Copy)]
-enum OtherKeys {
-    /// The API adds them.
-    Added,
-    /// The manifest has removed them.
-    Removed,
+/// Whether two RAID documents ask for the same. The API adds `controller` to plain arrays.
+fn is_same_raid(wanted: &Map<String, Value>, now: &Value) -> bool {
+    let layout =
+        |it: &Map<_, _>| RaidLayout::parse(&RaidConfig::as_given(it.clone()).to_json()).ok();
+    let Some(now) = now.as_object().and_then(layout) else { return false };
+    let stored = RaidConfig::read(wanted.clone()).ok().flatten().map(|it| it.to_json());
+    stored.iter().chain([wanted]).any(|it| layout(it).as_ref() == Some(&now))
 }
 
 /// Whether a value matches the manifest. The API may omit an empty object or list.
-fn matches_manifest(wanted: &Value, now: &Value, others: OtherKeys) -> bool {
+fn matches_manifest(wanted: &Value, now: &Value) -> bool {
     match (wanted, now) {
         _ if now == MASK => true,
         (Value::Object(wanted), Value::Object(_) | Value::Null) => {
-            let count = now.as_object().map_or(0, Map::len);
-            let is_whole = match others {
-                OtherKeys::Added => wanted.is_empty() == (count == 0),
-                OtherKeys::Removed => wanted.len() == count,
-            };
-            is_whole && wanted.iter().all(|(key, value)| matches_manifest(value, &now[key], others))
+            wanted.len() == now.as_object().map_or(0, Map::len)
+                && wanted.iter().all(|(key, value)| matches_manifest(value, &now[key]))
         }
         (Value::Array(wanted), Value::Null) => wanted.is_empty(),
         (Value::Array(wanted), Value::Array(now)) => {
             wanted.len() == now.len()
-                && wanted.iter().zip(now).all(|(one, now)| matches_manifest(one, now, others))
+                && wanted.iter().zip(now).all(|(one, now)| matches_manifest(one, now))
         }
         _ => now == wanted,
     }
@@ -146,7 +140,7 @@ pub(super) fn changed_parts(
     let differs = |field: &str, path: &str| {
         let running = running[field].pointer(path).unwrap_or(&Value::Null);
         let value = wanted.get(field).map(|it| it.pointer(path).unwrap_or(&Value::Null));
-        value.is_some_and(|wanted| !matches_manifest(wanted, running, OtherKeys::Removed))
+        value.is_some_and(|wanted| !matches_manifest(wanted, running))
     };
     // The server stores every checksum in the form of `os_hash_value`.
     let checksum = |spec: &Value| {

@@ -198,3 +198,18 @@ fn mask_spec_does_not_reset_fields_that_a_released_client_drops() {
     };
     assert_eq!([resets("spec"), resets("spec.disable_power_off")], [false, true]);
 }
+
+#[test]
+fn raid_interface_decides_the_kind_of_a_layout_that_names_none() {
+    let document = json!({"logical_disks": [{"size_gb": "MAX", "raid_level": "1"}]});
+    for (interface, keeps_document) in [("agent", false), ("redfish", true)] {
+        let spec = v1::NodeSpec {
+            driver: "redfish".into(),
+            interfaces: [("raid".into(), interface.into())].into(),
+            target_raid_config: document.as_object().map(json::to_proto),
+            ..Default::default()
+        };
+        let config = from_proto(Some(&spec)).unwrap().target_raid_config.unwrap();
+        assert_eq!(config.requested.is_some(), keeps_document, "{interface}");
+    }
+}

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use bessemer_domain::model::survey::Bus;
+use bessemer_domain::model::survey::{ArrayLabel, Bus};
 use bessemer_image::partition::Extent;
 use bessemer_runtime::chain;
 
@@ -31,7 +31,7 @@ pub(crate) fn all_arrays(machine: &Machine) {
     start(machine, true);
 }
 
-fn superblock_of(device: &Path) -> Option<Superblock> {
+pub(super) fn superblock_of(device: &Path) -> Option<Superblock> {
     let disk = OpenDisk::open_read_only(device).ok()?;
     superblock::read(&disk, Extent { offset_bytes: 0, size_bytes: disk.size_bytes() }).ok()?
 }
@@ -66,7 +66,8 @@ fn start(machine: &Machine, allows_degraded: bool) {
 fn assemble(array: &Superblock, members: &[PathBuf]) {
     let is_free =
         |number: &u32| entries(Path::new(&format!("/sys/block/md{number}/slaves"))).is_empty();
-    let mut numbers = array.name.parse().into_iter().chain((0..=LAST_NUMBER).rev());
+    let own = ArrayLabel::of(&array.uuid).map(|it| it.number).or_else(|| array.name.parse().ok());
+    let mut numbers = own.into_iter().chain((0..=LAST_NUMBER).rev());
     let device = format!("/dev/md{}", numbers.find(is_free).unwrap_or(LAST_NUMBER));
     let mut command = Command::new("mdadm");
     if let Err(error) =

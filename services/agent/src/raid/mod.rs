@@ -3,16 +3,18 @@
 //! A mirror has its superblock at the end, so that firmware can boot from each of its disks.
 
 pub(crate) mod assemble;
+mod members;
 pub(crate) mod restore;
 pub(crate) mod shared;
 
-use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use bessemer_domain::model::survey::{DiskRules, Fate, RootRequest, Survey, Work, plan};
+use bessemer_domain::model::survey::{ArrayLabel, Fate};
 use bessemer_proto::v1::{RaidArray, RaidReport, WantedArray};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use crate::disk::OpenDisk;
 use crate::machine::{FoundDisk, Machine};
@@ -62,49 +64,66 @@ pub(crate) fn create(
     let allowed = planned.disks(Fate::AtRisk);
     let mut free = planned.survey;
     free.disks.retain(|it| allowed.iter().any(|found| found.disk.name == it.disk.name));
-    let chosen = choose(free, wanted)?;
-    chosen.iter().flatten().try_for_each(|found| check_empty(&found.path))?;
     let protected = arrays();
-    let numbers =
-        (0..).filter(|number| protected.iter().all(|it| it.device != format!("/dev/md{number}")));
+    let kept: Vec<_> = protected.iter().filter_map(Identity::of).map(|it| it.name).collect();
+    let is_new = |it: &&WantedArray| it.volume_name.is_empty() || !kept.contains(&it.volume_name);
+    let wanted: Vec<_> = wanted.iter().filter(is_new).cloned().collect();
+    let found =
+        |disks: Vec<usize>| disks.into_iter().map(|it| survey::found(&free.disks[it])).collect();
+    let chosen: Vec<Vec<FoundDisk>> =
+        members::choose(&free, &wanted)?.into_iter().map(found).collect();
     let levels = wanted.iter().map(level_of).collect::<Result<Vec<_>, _>>()?;
     let mut members: Vec<Vec<PathBuf>> =
         chosen.iter().map(|disks| disks.iter().map(|found| found.path.clone()).collect()).collect();
-    let groups: Vec<_> = (0..wanted.len()).map(|index| sharing(wanted, index)).collect();
-    for (_, group) in
-        groups.iter().enumerate().filter(|(index, group)| group.len() > 1 && group[0] == *index)
-    {
-        let disks = &chosen[group[0]];
-        let sizes: Vec<_> = group
-            .iter()
-            .map(|index| {
-                member_kib(&wanted[*index], levels[*index], disks.len()).map(|kib| kib << 10)
-            })
-            .collect();
-        for (index, partitions) in group.iter().zip(shared::divide(disks, &sizes)?) {
+    let sharing =
+        |index: usize| (0..wanted.len()).filter(|it| members[*it] == members[index]).collect();
+    let groups: Vec<Vec<usize>> = (0..wanted.len()).map(sharing).collect();
+    let kib: Vec<_> =
+        (0..wanted.len()).map(|it| member_kib(&wanted[it], levels[it], chosen[it].len())).collect();
+    if groups.iter().any(|group| group.iter().filter(|it| kib[**it].is_none()).count() > 1) {
+        return Err(TaskError::invalid("size_gb", "MAX", "is given twice for the same disks"));
+    }
+    members.iter().flatten().try_for_each(|path| check_empty(path))?;
+    // Only partitions can limit the size of a RAID 0.
+    let is_divided =
+        |it: usize| groups[it].len() > 1 || (levels[it].name == "0" && kib[it].is_some());
+    for first in (0..wanted.len()).filter(|it| is_divided(*it) && groups[*it][0] == *it) {
+        let sizes: Vec<_> = groups[first].iter().map(|it| kib[*it].map(|kib| kib << 10)).collect();
+        for (index, partitions) in groups[first].iter().zip(shared::divide(&chosen[first], &sizes)?)
+        {
             members[*index] = partitions;
         }
     }
-    for (number, index) in numbers.zip(0..wanted.len()) {
-        let kib = member_kib(&wanted[index], levels[index], members[index].len());
-        make(
-            &format!("/dev/md{number}"),
-            kib,
-            levels[index],
-            &members[index],
-            groups[index].len() > 1,
-        )?;
+    let numbers =
+        (0..).filter(|number| protected.iter().all(|it| it.device != format!("/dev/md{number}")));
+    for (number, (index, array)) in numbers.zip(wanted.iter().enumerate()) {
+        let identity = Identity::new(number, array);
+        make(&identity, kib[index], levels[index], &members[index], is_divided(index))?;
     }
     Ok(RaidReport { arrays: arrays() })
 }
 
-/// The indexes of the arrays that have the same disks as the one at `index`, which is among them.
-fn sharing(wanted: &[WantedArray], index: usize) -> Vec<usize> {
-    let own = &wanted[index].disks;
-    let is_same = |other: &WantedArray| {
-        other.disks.len() == own.len() && other.disks.iter().all(|hints| own.contains(hints))
-    };
-    (0..wanted.len()).filter(|other| is_same(&wanted[*other])).collect()
+/// What an array keeps in its superblocks, also when an erasure creates it again.
+#[derive(Clone, Serialize, Deserialize)]
+struct Identity {
+    number: u32,
+    name: String,
+    is_root: Option<bool>,
+}
+
+impl Identity {
+    fn new(number: u32, wanted: &WantedArray) -> Self {
+        let name = Some(wanted.volume_name.clone()).filter(|it| !it.is_empty());
+        let name = name.unwrap_or_else(|| number.to_string());
+        Self { number, name, is_root: wanted.is_root_volume }
+    }
+
+    fn of(array: &RaidArray) -> Option<Self> {
+        let member = array.disks.iter().find_map(|it| assemble::superblock_of(Path::new(it)))?;
+        let is_root = ArrayLabel::of(&member.uuid).and_then(|it| it.is_root);
+        let number = array.device.strip_prefix("/dev/md")?.parse().ok()?;
+        Some(Self { number, name: member.name, is_root })
+    }
 }
 
 /// The arrays that the task may touch.
@@ -183,44 +202,6 @@ pub(crate) fn arrays() -> Vec<RaidArray> {
     arrays
 }
 
-/// The disks of each array: first those that are named, then the rest for the one that names none.
-fn choose(mut free: Survey, wanted: &[WantedArray]) -> Result<Vec<Vec<FoundDisk>>, TaskError> {
-    let mut chosen: Vec<Vec<FoundDisk>> = Vec::new();
-    for (index, array) in wanted.iter().enumerate() {
-        let mut disks = chosen.get(sharing(wanted, index)[0]).cloned().unwrap_or_default();
-        for asked in array.disks.iter().skip(disks.len()) {
-            disks.push(take(&mut free, &asked.hints)?);
-        }
-        chosen.push(disks);
-    }
-    for (array, disks) in wanted.iter().zip(&mut chosen) {
-        if array.disks.is_empty() {
-            *disks = rest(&free);
-        }
-    }
-    Ok(chosen)
-}
-
-/// The disks for an array that names none. Sticks, cards and persistent memory count only if there
-/// is nothing else.
-fn rest(free: &Survey) -> Vec<FoundDisk> {
-    let best = free.disks.iter().map(|it| it.bus.rank()).min();
-    free.disks.iter().filter(|it| Some(it.bus.rank()) == best).map(survey::found).collect()
-}
-
-/// Removes the disk that the hints mean from the `free` ones, to which the task's policy was
-/// applied.
-fn take(free: &mut Survey, hints: &HashMap<String, String>) -> Result<FoundDisk, TaskError> {
-    let mut request = RootRequest::default();
-    request.hints = hints.clone().into_iter().collect();
-    request.is_own = true;
-    let mut rules = DiskRules::default();
-    rules.policy.erase_remote_devices = true;
-    let planned = plan(free, &rules, &Work::new(Some(request), Fate::Kept)).approved()?;
-    let index = planned.root.expect("an approved plan has the root disk that it was asked for");
-    Ok(survey::found(&free.disks.remove(index)))
-}
-
 fn level_of(wanted: &WantedArray) -> Result<&'static Level, TaskError> {
     LEVELS
         .iter()
@@ -235,17 +216,19 @@ fn member_kib(wanted: &WantedArray, level: &Level, disks: usize) -> Option<u64> 
 }
 
 fn make(
-    device: &str,
+    Identity { number, name, is_root }: &Identity,
     member_kib: Option<u64>,
     level: &Level,
     members: &[PathBuf],
     is_shared: bool,
 ) -> Result<(), TaskError> {
-    let number = device.trim_start_matches("/dev/md");
+    let device = &format!("/dev/md{number}");
+    let (high, low) = Uuid::new_v4().as_u64_pair();
     let mut command = Command::new("mdadm");
     command
         .args(["--create", device, "--run", "--homehost", HOME_HOST])
-        .arg(format!("--name={number}"))
+        .arg(format!("--name={name}"))
+        .arg(format!("--uuid={}", ArrayLabel::new(*number, *is_root).to_uuid(high ^ low)))
         .arg(format!("--level={}", level.kernel_name))
         .arg(format!("--metadata={}", if level.name == "1" && !is_shared { "1.0" } else { "1.2" }))
         .arg(format!("--raid-devices={}", members.len()));
@@ -254,7 +237,7 @@ fn make(
         command.arg(format!("--size={kib}"));
     }
     mdadm("make", device, command.args(members))?;
-    if arrays().iter().any(|it| it.device == device && it.raid_level == level.name) {
+    if arrays().iter().any(|it| it.device == *device && it.raid_level == level.name) {
         // Its data begins beyond the part of its members that cleaning erases.
         return erase::erase_metadata_of(Path::new(device));
     }
@@ -268,46 +251,4 @@ fn mdadm(action: &'static str, device: &str, command: &mut Command) -> Result<()
         device: device.to_owned(),
         source,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use bessemer_domain::model::node::Disk;
-    use bessemer_domain::model::survey::SurveyedDisk;
-    use bessemer_proto::v1::DiskHints;
-
-    use super::*;
-
-    fn found(name: &str) -> SurveyedDisk {
-        SurveyedDisk::unexamined(Disk {
-            name: name.to_owned(),
-            size_bytes: 8 << 30,
-            ..Disk::default()
-        })
-    }
-
-    fn wanted(names: &[&str]) -> WantedArray {
-        let hints = |name: &&str| HashMap::from([("name".to_owned(), (*name).to_owned())]);
-        let disks = names.iter().map(|name| DiskHints { hints: hints(name) }).collect();
-        WantedArray { raid_level: "1".to_owned(), size_gib: 0, disks }
-    }
-
-    fn chosen(wanted: &[WantedArray]) -> Result<Vec<Vec<String>>, TaskError> {
-        let mut free = Survey::default();
-        free.disks = ["a", "b", "c", "d", "/dev/mmcblk0"].map(found).to_vec();
-        let names = |disks: Vec<FoundDisk>| disks.into_iter().map(|it| it.disk.name).collect();
-        Ok(choose(free, wanted)?.into_iter().map(names).collect())
-    }
-
-    #[test]
-    fn assigns_remaining_disks_to_array_without_hints() {
-        let all = chosen(&[wanted(&[]), wanted(&["b", "d"])]).unwrap();
-        assert_eq!(all, [["a", "c"], ["b", "d"]]);
-    }
-
-    #[test]
-    fn assigns_disk_to_only_one_array() {
-        let refused = chosen(&[wanted(&["a", "b"]), wanted(&["b", "c"])]).unwrap_err();
-        assert_eq!(refused.reason(), "NO_ROOT_DEVICE");
-    }
 }

@@ -7,14 +7,14 @@ use std::process::Command;
 use bessemer_proto::v1::RaidArray;
 use serde::{Deserialize, Serialize};
 
-use super::{LEVELS, make, mdadm, own_arrays, shared};
+use super::{Identity, LEVELS, make, mdadm, own_arrays, shared};
 use crate::inventory::{self, attribute};
 use crate::machine::Machine;
 use crate::task::TaskError;
 
 #[derive(Serialize, Deserialize)]
 struct Layout {
-    device: String,
+    identity: Identity,
     level: String,
     /// More than the members if the array is degraded.
     slots: usize,
@@ -29,13 +29,15 @@ impl Layout {
     fn of(array: RaidArray) -> Self {
         let sysfs = PathBuf::from(array.device.replace("/dev/", "/sys/block/")).join("md");
         let members: Vec<_> = array.disks.iter().map(PathBuf::from).collect();
+        let number = array.device.trim_start_matches("/dev/md").parse().unwrap_or_default();
         Self {
+            identity: Identity::of(&array)
+                .unwrap_or_else(|| Identity::new(number, &Default::default())),
             slots: attribute(&sysfs.join("raid_disks")).parse().unwrap_or(members.len()),
             member_kib: attribute(&sysfs.join("component_size")).parse().unwrap_or_default(),
             shared_disks: shared::disks_of(Path::new(&array.device)),
             member_bytes: members.first().map_or(0, |it| inventory::disk_at(it).disk.size_bytes),
             members,
-            device: array.device,
             level: array.raid_level,
         }
     }
@@ -44,7 +46,7 @@ impl Layout {
         // An array of another level was not made by a RAID step.
         let Some(level) = LEVELS.iter().find(|it| it.name == self.level) else { return Ok(()) };
         members.resize(self.slots, "missing".into());
-        make(&self.device, Some(self.member_kib), level, &members, !self.shared_disks.is_empty())
+        make(&self.identity, Some(self.member_kib), level, &members, !self.shared_disks.is_empty())
     }
 }
 
@@ -84,7 +86,7 @@ impl Stopped {
         Ok(Self { file, layouts })
     }
 
-    /// Creates the arrays again, with the same disks, levels and sizes.
+    /// Creates the arrays again, with the same disks, levels, sizes, names and labels.
     pub(crate) fn restore(self) -> Result<(), TaskError> {
         let mut groups = self.layouts.chunk_by(|one, other| one.shared_disks == other.shared_disks);
         let restored = groups.try_for_each(|group| {

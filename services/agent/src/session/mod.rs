@@ -116,6 +116,7 @@ fn hello(machine: &Machine, found: LookupResponse) -> AgentHello {
         can_relay: true,
         examines_disks: true,
         surveys_disks: true,
+        labels_arrays: true,
         supports_playbooks: true,
         has_ssh_login: crate::playbook::has_login(machine),
         reports_media: true,

@@ -115,6 +115,7 @@ pub(crate) struct Session {
     pub(crate) can_relay: bool,
     pub(crate) examines_disks: bool,
     pub(crate) surveys_disks: bool,
+    pub(crate) labels_arrays: bool,
     /// Except in an inspection, the inventory of such an agent is the recorded one.
     pub(crate) is_python_agent: bool,
     pub(crate) supports_playbooks: bool,
@@ -274,6 +275,7 @@ impl Sessions {
             can_relay: hello.can_relay,
             examines_disks: hello.examines_disks,
             surveys_disks: hello.surveys_disks,
+            labels_arrays: hello.labels_arrays,
             is_python_agent: hello.agent_version == PYTHON_AGENT,
             supports_playbooks: hello.supports_playbooks,
             has_ssh_login: hello.has_ssh_login,

@@ -1,7 +1,7 @@
 //! Resolves the node's disk policy for a task of the agent, or for a change of controller volumes.
 
 use bessemer_domain::model::disks::Hints;
-use bessemer_domain::model::node::{DiskPolicy, Node};
+use bessemer_domain::model::node::{DiskPolicy, Node, RaidLayout};
 use bessemer_domain::model::survey::identity::stable_hints;
 use bessemer_domain::model::survey::protection::{for_devices, has_unmatched_id, is_unmatched};
 use bessemer_domain::model::survey::{DiskRules, Fate, Location, Shortfall, Survey};
@@ -20,9 +20,8 @@ use crate::bmc::storage::Protected;
 
 /// The names in `target_raid_config`, which are protected once the volumes exist.
 fn planned_volumes(node: &Node) -> Vec<String> {
-    let config = json!(node.spec.target_raid_config.as_ref().map(|config| config.to_json()));
-    let disks = config["logical_disks"].as_array().into_iter().flatten();
-    disks.filter_map(|disk| disk["volume_name"].as_str().map(str::to_owned)).collect()
+    let layouts = node.spec.target_raid_config.iter().map(|it| RaidLayout::parse(&it.to_json()));
+    layouts.flatten().flat_map(|it| it.entries).filter_map(|it| it.volume_name).collect()
 }
 
 /// The local disks with a cluster file system, other than the system's. A RAID step keeps them.

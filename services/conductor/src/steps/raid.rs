@@ -1,7 +1,8 @@
 //! Software RAID, which the agent configures.
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::node::{LogicalDisk, RaidArray, RaidLevel, RaidSize, StepResult};
+use bessemer_domain::model::disks::Hints;
+use bessemer_domain::model::node::{RaidArray, RaidEntry, RaidKind, RaidLevel, StepResult};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{self, CreateRaidTask, DeleteRaidTask, DiskHints, WantedArray};
@@ -9,19 +10,63 @@ use bessemer_proto::v1::{self, CreateRaidTask, DeleteRaidTask, DiskHints, Wanted
 use super::agent_task::{perform, unexpected};
 use super::context::{Context, node_of};
 use super::job::{Failure, Job};
+use super::{boot_agent, read_back};
+
+/// The entries of the node's `target_raid_config`.
+pub(super) fn target(
+    context: &Context,
+    job: &Job,
+    kind: RaidKind,
+) -> Result<Vec<RaidEntry>, Failure> {
+    let Some(config) = &node_of(context, job)?.spec.target_raid_config else {
+        let message = "target_raid_config was unset meanwhile; set it, and clean the node again";
+        return Err(Failure::new(Reason::NoRaidConfig, message));
+    };
+    let unsupported =
+        |it| Failure::new(Reason::RaidUnsupported, format!("target_raid_config {it}"));
+    Ok(config.layout(kind).map_err(unsupported)?.entries)
+}
 
 pub(super) async fn create(
     context: &Context,
     job: &Job,
     resume: bool,
 ) -> Result<StepResult, Failure> {
-    let Some(config) = node_of(context, job)?.spec.target_raid_config.clone() else {
-        let message = "target_raid_config was unset meanwhile; set it, and clean the node again";
-        return Err(Failure::new(Reason::NoRaidConfig, message));
-    };
-    let arrays = config.logical_disks.into_iter().map(wanted).collect();
+    let entries = target(context, job, RaidKind::Software)?;
+    let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;
+    if !session.labels_arrays {
+        check_older_agent(context, job, &entries).await?;
+    }
+    let arrays = entries.into_iter().map(wanted).collect();
     now_formed(context, job, resume, Task::CreateRaid(CreateRaidTask { disk_policy: None, arrays }))
         .await
+}
+
+/// An older agent takes the first array for the root, and builds a lone RAID 0 on whole disks.
+async fn check_older_agent(
+    context: &Context,
+    job: &Job,
+    entries: &[RaidEntry],
+) -> Result<(), Failure> {
+    let remedy = "boot a current Bessemer deploy ramdisk";
+    let is_alone = |own: &RaidEntry| {
+        let shares = |it: &&RaidEntry| it.disk_hints.iter().all(|it| own.disk_hints.contains(it));
+        entries.iter().filter(shares).count() == 1
+    };
+    let needs_newer = |(place, it): (usize, &RaidEntry)| {
+        it.volume_name.is_some()
+            || (place > 0 && it.is_root())
+            || (it.level == "0" && it.size_gib.is_some() && is_alone(it))
+    };
+    if let Some(place) = entries.iter().enumerate().position(needs_newer) {
+        let message = format!("this agent cannot build logical_disks[{place}]; {remedy}");
+        return Err(Failure::new(Reason::AgentTooOld, message));
+    }
+    if entries.iter().any(|it| it.is_root_volume == Some(false)) {
+        let note = format!("this agent cannot record `is_root_volume: false`; {remedy}");
+        read_back::note(context, job, note).await?;
+    }
+    Ok(())
 }
 
 pub(super) async fn delete(
@@ -47,16 +92,14 @@ async fn now_formed(
     }
 }
 
-fn wanted(array: LogicalDisk) -> WantedArray {
-    let hints =
-        |hints: std::collections::BTreeMap<_, _>| DiskHints { hints: hints.into_iter().collect() };
+fn wanted(entry: RaidEntry) -> WantedArray {
+    let hints = |hints: Hints| DiskHints { hints: hints.into_iter().collect() };
     WantedArray {
-        raid_level: array.raid_level.as_str().to_owned(),
-        size_gib: match array.size_gb {
-            RaidSize::Gib(size) => size,
-            RaidSize::Max(_) => 0,
-        },
-        disks: array.physical_disks.into_iter().map(hints).collect(),
+        raid_level: entry.level.to_owned(),
+        size_gib: entry.size_gib.unwrap_or_default(),
+        disks: entry.disk_hints.into_iter().map(hints).collect(),
+        volume_name: entry.volume_name.unwrap_or_default(),
+        is_root_volume: entry.is_root_volume,
     }
 }
 

@@ -43,7 +43,7 @@ pub(super) async fn confirm(context: &Context, job: &Job) -> Result<(), Failure>
         || request.home.as_ref().is_some_and(|it| it.place != Place::Unknown(Writer::External));
     let deploys = node.plan.as_ref().is_some_and(|it| it.kind == PlanKind::Deploy);
     let needs_disk = match job.step {
-        RunPlaybook => is_hinted || is_recorded,
+        RunPlaybook => is_hinted || is_recorded || read(context, job, has_marked_array)?,
         Plugin(_) => {
             let is_unwritten = is_custom || read(context, job, disks::work)?.root.is_some();
             let has_no_id =
@@ -67,6 +67,11 @@ pub(super) async fn confirm(context: &Context, job: &Job) -> Result<(), Failure>
                 format!("no agent has checked the root disk, and nothing was written{last}");
             Err(Failure::new(Reason::TimedOut, message))
         })
+}
+
+fn has_marked_array(state: &State, node: &Node) -> bool {
+    let survey = disks::last_survey(state, node);
+    survey.disks.iter().any(|it| survey.is_root_array(&it.disk).is_some())
 }
 
 /// Records the disk that the plug-ins of `custom-agent` were given, so that a rebuild gives them

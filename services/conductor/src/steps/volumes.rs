@@ -2,7 +2,7 @@
 
 use bessemer_domain::Reason;
 use bessemer_domain::model::node::{
-    ApplyRaid, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
+    ApplyRaid, JsonMap, RaidEntry, RaidKind, RaidVolume, StepResult, Volumes,
 };
 use bessemer_domain::model::progress::Checkpoint;
 use bessemer_domain::queries::disks;
@@ -20,16 +20,7 @@ pub(super) async fn delete(context: &Context, job: &Job) -> Result<StepResult, F
 }
 
 pub(super) async fn create(context: &Context, job: &Job) -> Result<StepResult, Failure> {
-    let document = node_of(context, job)?
-        .spec
-        .target_raid_config
-        .as_ref()
-        .map(|config| config.to_json())
-        .unwrap_or_default();
-    let requests = VolumeRequest::all_in(&document).map_err(|reason| {
-        Failure::new(Reason::RaidUnsupported, format!("target_raid_config {reason}"))
-    })?;
-    configure(context, job, false, &requests).await
+    configure(context, job, false, &super::raid::target(context, job, RaidKind::Controller)?).await
 }
 
 pub(super) async fn apply(
@@ -38,7 +29,7 @@ pub(super) async fn apply(
     apply: &ApplyRaid,
 ) -> Result<StepResult, Failure> {
     let requests = apply
-        .volumes()
+        .entries()
         .map_err(|reason| Failure::new(Reason::StepArguments, format!("raid_config {reason}")))?;
     configure(context, job, apply.delete_existing, &requests).await
 }
@@ -49,7 +40,7 @@ async fn configure(
     context: &Context,
     job: &Job,
     deletes: bool,
-    requests: &[VolumeRequest],
+    requests: &[RaidEntry],
 ) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
     let read = async || job.retry(async || bmc.volumes().await).await;
@@ -63,7 +54,7 @@ async fn configure(
     }
     let mut needs_restart = deletes && Box::pin(delete_unprotected(context, job, &wanted)).await?;
     let mut root_device = None;
-    if let Some(index) = requests.iter().position(VolumeRequest::is_root) {
+    if let Some(index) = requests.iter().position(RaidEntry::is_root) {
         let existed = |it: &Volume| {
             (!deletes || keep.volumes().contains(&it.name))
                 && before.contains(&json!(recorded(it.clone())).to_string())
@@ -187,16 +178,13 @@ fn agent_works_later(context: &Context, job: &Job) -> Result<bool, Failure> {
     }))
 }
 
-fn wanted(request: &VolumeRequest) -> WantedVolume {
+fn wanted(request: &RaidEntry) -> WantedVolume {
     WantedVolume {
-        level: request.raid_level.clone(),
-        size_bytes: match request.size_gb {
-            RaidSize::Gib(gib) => Some(u64::from(gib) << 30),
-            RaidSize::Max(_) => None,
-        },
+        level: request.level.to_owned(),
+        size_bytes: request.size_gib.map(|gib| u64::from(gib) << 30),
         name: request.volume_name.clone(),
         controller: request.controller.clone(),
-        drives: request.physical_disks.clone().unwrap_or_default(),
+        drives: request.drive_ids.clone(),
         drive_count: request.number_of_physical_disks,
         rotational: request.disk_type.as_ref().map(|kind| kind == "hdd"),
         protocol: request.interface_type.clone(),
@@ -216,11 +204,7 @@ fn recorded(volume: Volume) -> RaidVolume {
 
 /// An existing volume that fits a request stands for it. The root volume must not be a protected
 /// one.
-fn check_root(
-    requests: &[VolumeRequest],
-    volumes: &[Volume],
-    kept: &[String],
-) -> Result<(), Failure> {
+fn check_root(requests: &[RaidEntry], volumes: &[Volume], kept: &[String]) -> Result<(), Failure> {
     let Some(root) = requests.iter().find(|it| it.is_root()).map(wanted) else { return Ok(()) };
     let fits = |volume: &&Volume| {
         volume.level == root.level

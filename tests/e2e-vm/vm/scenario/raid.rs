@@ -27,6 +27,7 @@ pub(crate) async fn run(site: &mut Site) -> anyhow::Result<()> {
     machine.nvme.iter().try_for_each(|drive| encrypt(drive))?;
     site.lab.install(&machine)?;
     mirrored(site, &mut machine).await.with_context(|| machine.console.last_words())?;
+    with_data_array(site, &mut machine).await.with_context(|| machine.console.last_words())?;
     on_shared_disks(site, &mut machine).await.with_context(|| machine.console.last_words())
 }
 
@@ -39,14 +40,7 @@ async fn on_shared_disks(site: &Site, machine: &mut Domain) -> anyhow::Result<()
     let disks = json!([{"serial": "SN-vm3-a"}, {"serial": "SN-vm3-b"}]);
     let array = |size, level| json!({"size_gb": size, "raid_level": level, "controller": "software", "physical_disks": disks});
     let config = json!({"logical_disks": [array(json!(1), "1"), array(json!("MAX"), "0")]});
-    let mut request = UpdateNodeRequest {
-        command_id: Uuid::new_v4().to_string(),
-        node: node.clone(),
-        spec: Some(NodeSpec { target_raid_config: Some(object(config)), ..NodeSpec::default() }),
-        ..UpdateNodeRequest::default()
-    };
-    request.update_mask.get_or_insert_default().paths.push("spec.target_raid_config".to_owned());
-    site.cluster.client.update_node(request).await?;
+    set_target(site, node, config).await?;
     clean(site, node, &["create_configuration"], &[]).await?;
     let arrays = site.cluster.node(node).await?.status.unwrap_or_default().raid;
     anyhow::ensure!(arrays.len() == 2 && arrays.iter().all(|it| it.disks.len() == 2), "{arrays:?}");
@@ -55,6 +49,39 @@ async fn on_shared_disks(site: &Site, machine: &mut Domain) -> anyhow::Result<()
     site.cluster.until_state(node, "available").await?;
     machine.console.forget();
     deployed(site, machine, "shared.example").await
+}
+
+async fn set_target(site: &Site, node: &str, config: serde_json::Value) -> anyhow::Result<()> {
+    let mut request = UpdateNodeRequest {
+        command_id: Uuid::new_v4().to_string(),
+        node: node.to_owned(),
+        spec: Some(NodeSpec { target_raid_config: Some(object(config)), ..NodeSpec::default() }),
+        ..UpdateNodeRequest::default()
+    };
+    request.update_mask.get_or_insert_default().paths.push("spec.target_raid_config".to_owned());
+    site.cluster.client.update_node(request).await?;
+    Ok(())
+}
+
+/// A named mirror for data, on two disks that one hint selects. It keeps its name and its role
+/// through an erasure, and without the node's target.
+async fn with_data_array(site: &Site, machine: &mut Domain) -> anyhow::Result<()> {
+    let node = &machine.name;
+    let hint = json!({"serial": "<or> SN-vm3-a <or> SN-vm3-b"});
+    let mirror = json!({
+        "size_gb": "MAX", "raid_level": "1", "controller": "software",
+        "physical_disks": [hint, hint], "volume_name": "data", "is_root_volume": false,
+    });
+    set_target(site, node, json!({"logical_disks": [mirror]})).await?;
+    clean(site, node, &["create_configuration"], &[]).await?;
+    set_target(site, node, json!({})).await?;
+    clean(site, node, &["erase_devices"], &[]).await?;
+    let mut command = Command::new("/usr/sbin/blkid");
+    let found = command.args(["--probe", "--output=export"]).arg(&machine.disks[0]).output()?;
+    let found = String::from_utf8(found.stdout)?;
+    anyhow::ensure!(found.contains("LABEL=bessemer:data"), "{found}");
+    anyhow::ensure!(found.contains("-be55-e3e202000000"), "no label of a data array: {found}");
+    clean(site, node, &["delete_configuration", "erase_devices_metadata"], &[]).await
 }
 
 async fn mirrored(site: &Site, machine: &mut Domain) -> anyhow::Result<()> {

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Node, RaidSize};
+use super::{Node, RaidEntry, RaidError, RaidKind, RaidLayout, RaidSize};
 use crate::model::json::JsonMap;
 
 const LEVELS: [&str; 7] = ["0", "1", "5", "6", "1+0", "5+0", "6+0"];
@@ -28,7 +28,8 @@ enum VolumeError {
     Shape(#[from] serde_json::Error),
 }
 
-/// An entry of `logical_disks`.
+/// An entry of `logical_disks`, as `decide` has always checked those of `raid.apply_configuration`.
+/// Its errors are stored. Everything else reads a [`RaidLayout`].
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VolumeRequest {
@@ -100,13 +101,25 @@ impl ApplyRaid {
     /// The volumes to create.
     ///
     /// # Errors
+    /// The first [`RaidError`].
+    pub fn entries(&self) -> Result<Vec<RaidEntry>, RaidError> {
+        let mut layout = RaidLayout::parse(&self.raid_config)?;
+        layout.check(RaidKind::Controller)?;
+        layout.entries.retain(|it| self.creates(it.is_root()));
+        Ok(layout.entries)
+    }
+
+    fn creates(&self, is_root: bool) -> bool {
+        (if is_root { self.create_root_volume } else { self.create_nonroot_volumes }) != Some(false)
+    }
+
+    /// [`Self::entries`] in their older form.
+    ///
+    /// # Errors
     /// As [`VolumeRequest::all_in`].
     pub fn volumes(&self) -> Result<Vec<VolumeRequest>, String> {
         let mut volumes = VolumeRequest::all_in(&self.raid_config)?;
-        volumes.retain(|volume| {
-            (if volume.is_root() { self.create_root_volume } else { self.create_nonroot_volumes })
-                != Some(false)
-        });
+        volumes.retain(|volume| self.creates(volume.is_root()));
         Ok(volumes)
     }
 }
@@ -159,7 +172,7 @@ impl VolumeRequest {
 }
 
 /// The `controller` of each of a document's `logical_disks`.
-pub(super) fn controllers(document: &JsonMap) -> impl Iterator<Item = Option<&str>> {
+fn controllers(document: &JsonMap) -> impl Iterator<Item = Option<&str>> {
     document
         .get("logical_disks")
         .and_then(Value::as_array)
@@ -169,7 +182,7 @@ pub(super) fn controllers(document: &JsonMap) -> impl Iterator<Item = Option<&st
 }
 
 /// Whether a document names a hardware controller.
-pub(super) fn names_controller(document: &JsonMap) -> bool {
+fn names_controller(document: &JsonMap) -> bool {
     controllers(document).flatten().any(|controller| controller != "software")
 }
 

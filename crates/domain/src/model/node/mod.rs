@@ -33,6 +33,7 @@ mod plan;
 mod power;
 mod provision_state;
 mod raid;
+mod raid_layout;
 mod read_back;
 mod request;
 mod requested_step;
@@ -103,6 +104,7 @@ pub(crate) use power::POWER_CHANGE_LIMIT;
 pub use power::{BootOnce, Power, PowerCause, PowerRequest, PowerState, PowerTarget};
 pub use provision_state::{ProvisionState, TRANSITIONS, Transition, Trigger, Verb};
 pub use raid::{LogicalDisk, Max, RaidArray, RaidConfig, RaidController, RaidLevel, RaidSize};
+pub use raid_layout::{RaidEntry, RaidError, RaidKind, RaidLayout};
 pub(crate) use request::check_boot_url;
 pub use requested_step::{
     AGENT_PRIORITIES, REQUESTED_STEPS_MAX, RequestedStep, STEP_ARGS_BYTES_MAX,

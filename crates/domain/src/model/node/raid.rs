@@ -1,49 +1,17 @@
-//! Software RAID: a machine's requested and existing arrays. These are Ironic's
-//! `target_raid_config` and `raid_config` with controller `software`.
+//! The stored forms of Ironic's `target_raid_config`, and of the software arrays that exist.
+//! [`RaidLayout`] reads their meaning.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use super::VolumeRequest;
-use super::controller_raid::{controllers, names_controller};
+use super::{RaidEntry, RaidError, RaidKind, RaidLayout};
 use crate::model::Invalid;
 use crate::model::json::JsonMap;
 
-/// Maximum number of arrays on one machine.
-const ARRAYS_MAX: usize = 16;
-
-/// A software RAID configuration that cannot be built. The text follows its field.
-#[derive(Debug, thiserror::Error)]
-enum RaidError {
-    #[error("has is_root_volume in logical_disks[{place}]; the root device must come first")]
-    RootNotFirst { place: usize },
-    #[error("is not a valid software RAID configuration: {error}")]
-    Shape { error: serde_json::Error },
-    #[error("needs 1 to {ARRAYS_MAX} logical_disks")]
-    Count,
-    #[error(
-        "has {given} physical_disks in logical_disks[{place}]; raid_level {level} needs {least}"
-    )]
-    TooFewDisks { given: usize, place: usize, level: &'static str, least: usize },
-    #[error("has a size_gb of 0 in logical_disks[{place}]")]
-    Empty { place: usize },
-    #[error(
-        "has several logical_disks of size_gb MAX on the same disks; give sizes, or \
-         physical_disks"
-    )]
-    SeveralMax,
-    #[error(
-        "has a size_gb in logical_disks[{place}]; raid_level 0 uses its disks entirely, so set \
-         it to MAX"
-    )]
-    SizedStripes { place: usize },
-    #[error(
-        "names a physical disk of logical_disks[{place}] twice; arrays may share disks only if \
-         they share all of them"
-    )]
-    Overlap { place: usize },
-}
+/// The key under which any document is accepted.
+const REQUESTED: &str = "requested";
 
 /// The requested arrays. The first is the root device of deployments that name none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -52,8 +20,8 @@ enum RaidError {
 pub struct RaidConfig {
     /// The arrays, in creation order.
     pub logical_disks: Vec<LogicalDisk>,
-    /// The document that a client of the Ironic API sent. If it is not supported, there are no
-    /// `logical_disks`.
+    /// The document, if it says more than `logical_disks`. Those are then only for earlier versions,
+    /// and may be empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested: Option<JsonMap>,
 }
@@ -170,12 +138,27 @@ pub struct RaidArray {
     pub disks: Vec<String>,
 }
 
-/// Whether a document without any `controller` has fields that only a controller's volumes have.
-/// The node's RAID interface then decides.
-fn fits_only_controller(document: &JsonMap) -> bool {
-    controllers(document).all(|it| it.is_none())
-        && serde_json::from_value::<RaidConfig>(document.clone().into()).is_err()
-        && VolumeRequest::all_in(document).is_ok()
+/// A document with Metal3's size 0 as `MAX`, and with the root array first.
+fn normalized(mut document: JsonMap) -> JsonMap {
+    if let Some(Value::Array(disks)) = document.get_mut("logical_disks") {
+        for disk in disks.iter_mut().filter(|disk| disk["size_gb"] == 0) {
+            disk["size_gb"] = "MAX".into();
+        }
+        disks.sort_by_key(|it| it["controller"] != "software" || it["is_root_volume"] != true);
+    }
+    document
+}
+
+impl LogicalDisk {
+    /// `None` if the entry needs more than earlier versions can build.
+    fn of(entry: &RaidEntry) -> Option<Self> {
+        entry.volume_name.is_none().then_some(Self {
+            size_gb: entry.size_gib.map_or(RaidSize::Max(Max::Max), RaidSize::Gib),
+            raid_level: RaidLevel::named(entry.level)?,
+            controller: RaidController::Software,
+            physical_disks: entry.disk_hints.clone(),
+        })
+    }
 }
 
 impl RaidConfig {
@@ -188,27 +171,47 @@ impl RaidConfig {
         if object.is_empty() {
             return Ok(None);
         }
-        if let Some(serde_json::Value::Object(requested)) = object.get("requested") {
-            let logical_disks =
-                Self::supported(requested).map(|config| config.logical_disks).unwrap_or_default();
-            return Ok(Some(Self { logical_disks, requested: Some(requested.clone()) }));
+        if let Some(Value::Object(requested)) = object.get(REQUESTED) {
+            return Ok(Some(Self::as_given(requested.clone())));
         }
-        if fits_only_controller(&object) {
-            return Self::read(JsonMap::from_iter([("requested".to_owned(), object.into())]));
-        }
-        if names_controller(&object) {
-            let shown = serde_json::Value::Object(object.clone()).to_string();
-            VolumeRequest::all_in(&object)
-                .map_err(|reason| Invalid::new("target_raid_config", &shown, reason))?;
-            return Ok(Some(Self { logical_disks: Vec::new(), requested: Some(object) }));
-        }
-        let given = serde_json::Value::Object(object);
-        let text = given.to_string();
-        let wrong = |reason: String| Invalid::new("target_raid_config", &text, reason);
-        let config: Self = serde_json::from_value(given)
-            .map_err(|error| wrong(format!("is not a valid RAID configuration: {error}")))?;
-        config.check().map_err(|it| wrong(it.to_string()))?;
+        RaidLayout::parse(&object).and_then(|it| it.check_any()).map_err(|error| {
+            Invalid::new(
+                "target_raid_config",
+                &Value::from(object.clone()).to_string(),
+                error.to_string(),
+            )
+        })?;
+        let mut config = Self::as_given(object);
+        // Plain arrays are stored without their document, and so as software RAID.
+        let is_plain = !config.logical_disks.is_empty();
+        config
+            .requested
+            .take_if(|it| is_plain && Self::deserialize(Value::from(it.clone())).is_ok());
         Ok(Some(config))
+    }
+
+    /// Keeps any document, unless its arrays say exactly the same.
+    #[must_use]
+    pub fn as_given(document: JsonMap) -> Self {
+        let document = normalized(document);
+        let layout = RaidLayout::parse(&document).ok().filter(|it| {
+            it.named_kind() != Some(RaidKind::Controller) && it.check(RaidKind::Software).is_ok()
+        });
+        let arrays = layout.and_then(|it| it.entries.iter().map(LogicalDisk::of).collect());
+        let mut config = Self { logical_disks: arrays.unwrap_or_default(), requested: None };
+        if config.logical_disks.is_empty() || config.to_json() != document {
+            config.requested = Some(document);
+        }
+        config
+    }
+
+    /// The layout, if this kind of RAID can build it.
+    ///
+    /// # Errors
+    /// The first [`RaidError`].
+    pub fn layout(&self, kind: RaidKind) -> Result<RaidLayout, RaidError> {
+        let layout = RaidLayout::parse(&self.to_json())?;
+        layout.check(kind).map(|()| layout)
     }
 
     /// The configuration in Ironic's format.
@@ -223,69 +226,12 @@ impl RaidConfig {
         }
     }
 
-    /// Parses and validates a document as a software RAID configuration.
-    fn supported(requested: &JsonMap) -> Result<Self, RaidError> {
-        let mut document = requested.clone();
-        let disks = document.get_mut("logical_disks").and_then(serde_json::Value::as_array_mut);
-        for (place, disk) in
-            disks.into_iter().flatten().filter_map(serde_json::Value::as_object_mut).enumerate()
-        {
-            disk.retain(|_, value| !value.is_null());
-            if disk.remove("is_root_volume").is_some_and(|is_root| place > 0 && is_root == true) {
-                return Err(RaidError::RootNotFirst { place });
-            }
-        }
-        let config: Self =
-            serde_json::from_value(document.into()).map_err(|error| RaidError::Shape { error })?;
-        config.check().map(|()| config)
-    }
-
     /// Checks that it is a software RAID configuration that can be built.
     ///
     /// # Errors
     /// The reason, worded to follow the field's name in a message.
     pub fn check_software(&self) -> Result<(), String> {
-        self.requested.as_ref().map_or(Ok(()), |requested| {
-            Self::supported(requested).map(drop).map_err(|it| it.to_string())
-        })
-    }
-
-    fn check(&self) -> Result<(), RaidError> {
-        if !(1..=ARRAYS_MAX).contains(&self.logical_disks.len()) {
-            return Err(RaidError::Count);
-        }
-        let mut named = BTreeMap::new();
-        for (place, disk) in self.logical_disks.iter().enumerate() {
-            let (level, least) = (disk.raid_level.as_str(), disk.raid_level.disks_min());
-            let given = disk.physical_disks.len();
-            if (1..least).contains(&given) {
-                return Err(RaidError::TooFewDisks { given, place, level, least });
-            }
-            if disk.size_gb == RaidSize::Gib(0) {
-                return Err(RaidError::Empty { place });
-            }
-            let own: BTreeSet<_> = disk.physical_disks.iter().collect();
-            let sharing = || {
-                self.logical_disks
-                    .iter()
-                    .filter(|other| other.physical_disks.iter().collect::<BTreeSet<_>>() == own)
-            };
-            if sharing().filter(|other| other.size_gb == RaidSize::Max(Max::Max)).count() > 1 {
-                return Err(RaidError::SeveralMax);
-            }
-            if disk.raid_level == RaidLevel::Stripes
-                && disk.size_gb != RaidSize::Max(Max::Max)
-                && sharing().count() == 1
-            {
-                return Err(RaidError::SizedStripes { place });
-            }
-            let overlaps =
-                own.iter().any(|hints| *named.entry(*hints).or_insert_with(|| own.clone()) != own);
-            if overlaps || own.len() < given {
-                return Err(RaidError::Overlap { place });
-            }
-        }
-        Ok(())
+        self.layout(RaidKind::Software).map(drop).map_err(|it| it.to_string())
     }
 }
 
@@ -313,42 +259,23 @@ mod tests {
     }
 
     #[test]
-    fn read_rejects_invalid_config_with_reason() {
-        let disk = |more: serde_json::Value| {
-            let mut disk = json!({"size_gb": "MAX", "raid_level": "1"});
-            disk.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-            disk
-        };
-        let cases = [
-            (json!({"logical_disks": []}), "needs 1 to 16"),
-            (json!({"disks": []}), "unknown field `disks`"),
-            (json!({"logical_disks": [disk(json!({"raid_level": "7"}))]}), "unknown variant `7`"),
-            (
-                json!({"logical_disks": [disk(json!({"controller": "megaraid", "disk_type": "tape"}))]}),
-                "disk_type",
-            ),
-            (json!({"logical_disks": [disk(json!({"size_gb": 0}))]}), "size_gb of 0"),
-            (
-                json!({"logical_disks": [disk(json!({"size_gb": 9, "raid_level": "0"}))]}),
-                "set it to MAX",
-            ),
-            (json!({"logical_disks": [disk(json!({})), disk(json!({}))]}), "MAX on the same disks"),
-            (
-                json!({"logical_disks": [disk(json!({"physical_disks": [{"name": "a"}]}))]}),
-                "raid_level 1 needs 2",
-            ),
-            (
-                json!({"logical_disks": [
-                    disk(json!({"physical_disks": [{"name": "a"}, {"name": "a"}]}))
-                ]}),
-                "twice",
-            ),
-        ];
-        for (given, reason) in cases {
-            let refused = read(given.clone()).unwrap_err();
-            assert_eq!(refused.field, "target_raid_config");
-            assert!(refused.to_string().contains(reason), "{given}: {refused}");
-        }
+    fn read_rejects_what_no_kind_of_raid_can_build() {
+        let mirror = json!({"size_gb": "MAX", "raid_level": "1", "controller": "software"});
+        let refused = read(json!({"logical_disks": [mirror, mirror]})).unwrap_err();
+        assert_eq!(refused.field, "target_raid_config");
+        assert!(refused.to_string().contains("MAX on the same disks"), "{refused}");
+    }
+
+    #[test]
+    fn document_means_the_same_with_and_without_validation() {
+        let data = json!({"size_gb": 0, "raid_level": "0", "controller": "software"});
+        let root = json!({"size_gb": 9, "raid_level": "1", "controller": "software",
+                          "is_root_volume": true, "volume_name": "system"});
+        let given = json!({"logical_disks": [data, root]});
+        let config = read(given.clone()).unwrap().unwrap();
+        assert_eq!(read(json!({"requested": given})).unwrap().as_ref(), Some(&config));
+        let entries = config.layout(RaidKind::Software).unwrap().entries;
+        assert!(entries[0].is_root() && entries[1].size_gib.is_none(), "{entries:?}");
     }
 
     #[test]

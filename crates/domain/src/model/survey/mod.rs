@@ -10,6 +10,7 @@
 //! | `account` | a cleaning erases what is present, and names what is not |
 
 mod account;
+mod array_label;
 mod count;
 mod hints;
 mod home;
@@ -27,6 +28,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use self::account::{Account, account, uncleaned};
+pub use self::array_label::ArrayLabel;
 pub use self::count::{KnownDisks, Purpose, Shortfall};
 pub use self::hints::Selector;
 pub use self::home::{Home, Place, Writer};

@@ -6,7 +6,9 @@
 //! 4. A blank disk that matches: the root volume, or else the first in Ironic's order. With
 //!    unchanged hints, the machine must be complete, because the system's disk may only be loose.
 //!
-//! On a machine without a system's disk, the disk of the last rule need not be blank.
+//! On a machine without a system's disk, the disk of the last rule need not be blank. A software
+//! array with `is_root_volume: true` comes first there. One with `false` needs hints that select it,
+//! and no other disk.
 
 use super::identity::{has_other_ids, has_similar_size, stable_hints};
 use super::plan::DiskFlags;
@@ -159,9 +161,16 @@ impl<'a> Choice<'a> {
         Ok(choice)
     }
 
-    /// An operator who identifies a remote volume has asked for it.
+    fn is_root_array(&self, index: usize) -> Option<bool> {
+        self.survey.is_root_array(&self.survey.disks[index].disk)
+    }
+
+    /// An operator who identifies a remote volume, or selects a data array, has asked for it.
     fn is_allowed(&self, index: usize) -> bool {
+        let is_selected =
+            || !self.hints.is_empty() && self.selector.selects(&self.survey.disks[index]);
         !self.flags.is_protected[index]
+            && (self.is_root_array(index) != Some(false) || is_selected())
             && (self.selector.0.identify_one_disk() || !self.flags.is_remote[index])
     }
 
@@ -337,7 +346,19 @@ impl<'a> Choice<'a> {
     /// The matching disks that a default may choose.
     fn candidates(&self) -> Result<Vec<usize>, Problem> {
         let survey = self.survey;
-        let mut candidates = preferred(survey, self.matching.clone());
+        let with_role = |role| {
+            Vec::from_iter(
+                self.matching.iter().copied().filter(|it| self.is_root_array(*it) == role),
+            )
+        };
+        let by_role = [Some(true), None, Some(false)].map(with_role);
+        let mut candidates =
+            preferred(survey, by_role.into_iter().find(|it| !it.is_empty()).unwrap_or_default());
+        let data =
+            Vec::from_iter(usable(survey).filter(|it| self.is_root_array(*it) == Some(false)));
+        if candidates.is_empty() && self.hints.is_empty() && !data.is_empty() {
+            return Err(refusal::only_data_arrays(survey, &data));
+        }
         if candidates.is_empty() {
             let (allowed, left_out): (Vec<_>, Vec<_>) =
                 usable(survey).partition(|it| self.is_allowed(*it));

@@ -55,6 +55,15 @@ pub(super) fn unknown_volume(name: &str, survey: &Survey) -> Problem {
     Problem::new(Reason::NoRootDevice, message)
 }
 
+pub(super) fn only_data_arrays(survey: &Survey, indexes: &[usize]) -> Problem {
+    let message = format!(
+        "no disk is left for the system beside the arrays with `is_root_volume: false`, and nothing \
+         was written: {}; name one with the root_device hint `name`, or create it without that key",
+        listed(survey, indexes)
+    );
+    Problem::new(Reason::NoRootDevice, message)
+}
+
 fn listed(survey: &Survey, indexes: &[usize]) -> String {
     list(indexes.iter().map(|index| &survey.disks[*index]))
 }

@@ -16,7 +16,7 @@ use crate::model::cleaning::CLEAR_TPM;
 use crate::model::ids::PlanId;
 use crate::model::node::{
     Architecture, BootInterface, BootRequest, DeployInterface, DeploymentSpec, DiskHints,
-    DiskPolicy, HardwareType, KernelArguments, Node, Plan, PlanKind, Step, StepKind, VolumeRequest,
+    DiskPolicy, HardwareType, KernelArguments, Node, Plan, PlanKind, RaidKind, Step, StepKind,
 };
 use crate::model::{FeatureLevel, Invalid, Problem, Reason};
 use crate::queries::lookup;
@@ -345,12 +345,8 @@ pub fn check_raid(node: &Node, creates: bool) -> Result<(), Problem> {
     let Some(config) = node.spec.target_raid_config.as_ref().filter(|_| creates) else {
         return Ok(());
     };
-    let checked = if uses_controller {
-        VolumeRequest::all_in(&config.to_json()).map(drop)
-    } else {
-        config.check_software()
-    };
-    checked.map_err(|reason| unsupported(format!("target_raid_config {reason}")))
+    let kind = if uses_controller { RaidKind::Controller } else { RaidKind::Software };
+    config.layout(kind).map(drop).map_err(|it| unsupported(format!("target_raid_config {it}")))
 }
 
 fn boots_externally(node: &Node) -> bool {

@@ -1,7 +1,7 @@
 //! The choice of the disk for a system.
 
 use bessemer_domain::model::survey::{
-    Access, Home, Location, Place, Relocation, RootVolume, Writer,
+    Access, ArrayLabel, Home, Location, Place, Relocation, RootVolume, Writer,
 };
 
 use super::*;
@@ -328,4 +328,32 @@ fn wwn_of_the_root_volume_names_that_volume_or_none() {
     assert_has(&plan(listing(&[drive("OTHER", 6)], [other.clone()])), &["NO_ROOT_DEVICE"]);
     let again = [volume("renamed", 8, &["LEFT"]), drive("LEFT", 8)];
     assert_eq!(plan(listing(&again, [other, blank("sdb", 8, "MIRROR")])), "kept, written");
+}
+
+#[test]
+fn arrays_keep_their_is_root_volume() {
+    let machine = |roles: [Option<bool>; 2], others: &[SurveyedDisk]| {
+        let id = |number: usize| {
+            let label = ArrayLabel::new(number as u32, roles[number]);
+            with(ArrayId::default(), |it| it.uuid = label.to_uuid(7))
+        };
+        let member = |name| holding(disk(name, 100, name), |it| it.arrays = vec![id(0), id(1)]);
+        let arrays = ["md0", "md1"].map(|name| array(name, &["sda", "sdb"]));
+        [&[member("sda"), member("sdb")], &arrays, others].concat()
+    };
+    let boot = [blank("sdc", 200, "BOOT")];
+    let card = [on(Bus::Mmc, blank("mmcblk0", 32, "CARD"))];
+    let data = [Some(false); 2];
+    assert_eq!(chosen(&machine([None, None], &boot), hinted(&[])), "md0");
+    assert_eq!(chosen(&machine([None, Some(true)], &boot), hinted(&[])), "md1");
+    assert_eq!(chosen(&machine([Some(true), None], &boot), hinted(&[("serial", "BOOT")])), "sdc");
+    assert_eq!(chosen(&machine(data, &boot), hinted(&[])), "sdc");
+    assert_eq!(chosen(&machine(data, &card), hinted(&[])), "mmcblk0");
+    assert_eq!(chosen(&machine(data, &boot), hinted(&[("size", ">= 10")])), "sdc");
+    // Metal3 marks every array so, and names the root by a hint.
+    assert_eq!(chosen(&machine(data, &boot), hinted(&[("name", "/dev/md0")])), "md0");
+
+    let only_data = survey(machine(data, &[]));
+    let refusal = deploying(&only_data, &DiskRules::default(), hinted(&[])).refusal.unwrap();
+    assert!(refusal.message.contains("is_root_volume: false"), "{refusal:?}");
 }

@@ -67,7 +67,7 @@ const DEPLOY: &[Property] = &[
 ];
 
 /// Keys of an array in `target_raid_config`.
-pub(super) const LOGICAL_DISK: [Property; 5] = [
+pub(super) const LOGICAL_DISK: [Property; 6] = [
     ("raid_level", "0, 1, 5, 6 or 1+0. Required."),
     ("size_gb", "Size in GiB, or MAX for all available space. Required."),
     ("controller", "software, or the name of a RAID controller. Optional."),
@@ -75,7 +75,8 @@ pub(super) const LOGICAL_DISK: [Property; 5] = [
         "physical_disks",
         "Root device hints for each of its disks; else all that are free. Optional.",
     ),
-    ("is_root_volume", "Can be true only of the first array, which is the root device. Optional."),
+    ("is_root_volume", "True for the root device; false keeps a system off it. Optional."),
+    ("volume_name", "The name by which skip_block_devices can protect it. Optional."),
 ];
 
 /// The keys of `driver_info`.
