@@ -119,9 +119,10 @@ impl Occupant {
                 self.deployment.clear();
                 self.system.clear();
             }
-            Step::Wait(_) | Step::AddPort(_) | Step::Power(_) => {}
+            Step::Wait(_) | Step::AddPort(_) | Step::Power(_) | Step::ShutDown => {}
             Step::Manage
             | Step::Adopt
+            | Step::Raid(_)
             | Step::Provide
             | Step::Deploy(_)
             | Step::Rebuild(_)

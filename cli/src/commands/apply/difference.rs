@@ -9,8 +9,9 @@ use serde_json::Value;
 
 use super::comparison::Verdict;
 use super::fields::changed;
+use super::raid;
 use crate::arguments::to_proto;
-use crate::files::manifests::{Machine, Usage};
+use crate::files::manifests::{Machine, RaidWork, Usage};
 use crate::output::json;
 
 /// A node that `apply` cannot bring to its manifest. The text follows its name.
@@ -47,6 +48,8 @@ pub(super) enum Step {
     Manage,
     /// Adopt the machine with its running system.
     Adopt,
+    /// Replace its arrays or volumes.
+    Raid(RaidWork),
     Provide,
     Deploy(String),
     /// Replace the current deployment.
@@ -54,6 +57,8 @@ pub(super) enum Step {
     /// Return it to the deployment that a failed rebuild has left running.
     Revert,
     Power(bool),
+    /// Ask its system to shut down, and switch it off if that fails.
+    ShutDown,
 }
 
 impl fmt::Display for Step {
@@ -66,6 +71,12 @@ impl fmt::Display for Step {
             Self::Manage => f.write_str("take it under management"),
             Self::Revert => f.write_str("return it to `active`, and stop if that is as wanted"),
             Self::Adopt => f.write_str("adopt it as it runs"),
+            Self::Raid(work) => {
+                let kind = if work.is_software { "software RAID" } else { "RAID volumes" };
+                write!(f, "DELETE ITS {}", kind.to_uppercase())?;
+                f.write_str(if work.creates { ", and create those of the manifest" } else { "" })
+            }
+            Self::ShutDown => f.write_str("switch it off"),
             Self::Provide => f.write_str("clean and offer it"),
             Self::Deploy(what) => write!(f, "deploy {what}"),
             Self::Rebuild(what) => write!(f, "deploy {what} OVER WHAT RUNS ON IT"),
@@ -135,6 +146,10 @@ fn adds_only_uefi(machine: &Machine, current: &NodeSpec) -> bool {
 /// others.
 pub(super) fn wanted_spec(machine: &Machine, node: &Node) -> NodeSpec {
     let mut spec = machine.spec.clone();
+    if machine.raid.is_some() && !spec.interfaces.is_empty() {
+        let current = node.spec.iter().flat_map(|it| it.interfaces.clone());
+        spec.interfaces = current.chain(spec.interfaces).collect();
+    }
     if machine.verifies_certificate
         && json(node)["spec"]["driver_info"]["redfish_verify_ca"] == false
     {
@@ -197,12 +212,17 @@ fn way(
             }
         }
     }
-    let mut steps = match state {
-        "enroll" | "verifying" | "adopt failed" | "inspect failed" | "clean failed" => {
-            vec![Step::Manage, Step::Provide]
+    let raid = raid::pending(machine, node).cloned().map(Step::Raid);
+    // As in Metal3, a system gets the chance to shut down.
+    let power =
+        |on: bool| if on || machine.namespace.is_none() { Step::Power(on) } else { Step::ShutDown };
+    let mut steps: Vec<_> = match state {
+        "available" if raid.is_none() => Vec::new(),
+        "enroll" | "verifying" | "adopt failed" | "inspect failed" | "clean failed"
+        | "manageable" | "available" => {
+            let manage = (state != "manageable").then_some(Step::Manage);
+            [manage, raid, Some(Step::Provide)].into_iter().flatten().collect()
         }
-        "manageable" => vec![Step::Provide],
-        "available" => Vec::new(),
         "active" | "deploy failed" | "error" => {
             let held = status.deployment.unwrap_or_default();
             let is_kept = match verdict {
@@ -226,7 +246,7 @@ fn way(
             // After a failed deployment the disk may be half written, so the machine stays off.
             if is_rebuilt || state == "active" {
                 let is_on = is_rebuilt || status.power_state == i32::from(PowerState::On);
-                steps.extend(machine.is_on.filter(|wanted| *wanted != is_on).map(Step::Power));
+                steps.extend(machine.is_on.filter(|wanted| *wanted != is_on).map(power));
             }
             return Ok(steps);
         }
@@ -242,7 +262,7 @@ fn way(
     };
     steps.extend(deploy());
     // A deployment leaves the machine powered on.
-    steps.extend(machine.is_on.filter(|on| !on && machine.deployment.is_some()).map(Step::Power));
+    steps.extend(machine.is_on.filter(|on| !on && machine.deployment.is_some()).map(power));
     Ok(steps)
 }
 
@@ -298,6 +318,8 @@ mod tests {
                 ..Default::default()
             }),
             is_on: None,
+            raid: None,
+            notes: Vec::new(),
         }
     }
 
@@ -347,6 +369,23 @@ mod tests {
         machine.is_on = None;
         machine.deployment = None;
         assert_eq!(told(&machine, Some(&node)), Vec::<String>::new());
+    }
+
+    #[test]
+    fn builds_raid_once_and_only_on_a_free_machine() {
+        let work = RaidWork { digest: "a".to_owned(), is_software: true, creates: true };
+        let machine = Machine { raid: Some(work.clone()), deployment: None, ..machine() };
+        let of = |node: &Node| steps(&machine, Some(node), &machine.ports, &Verdict::None).unwrap();
+        let mut available = node("available", "");
+        let all = [Step::Manage, Step::Raid(work.clone()), Step::Provide];
+        assert_eq!(of(&available), all);
+        assert_eq!(of(&node("active", "")), []);
+
+        available.spec.as_mut().unwrap().extra =
+            raid::record(&work, &available).spec.unwrap().extra;
+        assert_eq!(of(&available), all, "its arrays were deleted");
+        available.status.as_mut().unwrap().raid.push(Default::default());
+        assert_eq!(of(&available), []);
     }
 
     #[test]

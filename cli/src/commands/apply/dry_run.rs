@@ -136,6 +136,14 @@ impl Reconciler<'_> {
                 };
                 Some(Request::Order(NodeOrder::new(Action::Power(request), &[])))
             }
+            Step::ShutDown => {
+                let request = work::shutdown(&machine.name, 0, None);
+                Some(Request::Order(NodeOrder::new(Action::Power(request), &[])))
+            }
+            // Only the first order can be tried, which then is the cleaning.
+            Step::Deploy(_) if steps.iter().any(|it| matches!(it, Step::Raid(_))) => {
+                machine.request(&machine.name).map(Request::Deployment)
+            }
             // An adoption writes no config drive.
             Step::Adopt => Some(Request::Deployment(DeploymentSpec {
                 config_drive: None,

@@ -10,8 +10,10 @@ mod difference;
 mod dry_run;
 mod fields;
 mod plan;
+mod raid;
 mod work;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Once;
 use std::time::{Duration, Instant};
@@ -28,7 +30,7 @@ use crate::commands::node::fan_out::report;
 use crate::commands::node::preview;
 use crate::failure::Failure;
 use crate::files::manifests::{Machine, Usage, Wanted, manifest};
-use crate::output::{Format, Table, print};
+use crate::output::{Format, Table, escaped, print};
 use crate::session::Session;
 
 /// `apply`.
@@ -74,6 +76,8 @@ struct Planned {
     cleans: bool,
     #[serde(skip)]
     deploys: bool,
+    #[serde(skip)]
+    builds_raid: bool,
     /// The reason that nothing is done, though the node may differ from its manifest.
     #[serde(skip_serializing_if = "Option::is_none")]
     left_alone: Option<&'static str>,
@@ -95,7 +99,7 @@ impl Planned {
     fn new(name: &str, machine: &Machine, steps: &[Step]) -> Self {
         let destroys = |step: &Step| match step {
             Step::Provide => machine.spec.automated_clean != Some(false),
-            step => matches!(step, Step::Deploy(_) | Step::Rebuild(_)),
+            step => matches!(step, Step::Raid(_) | Step::Deploy(_) | Step::Rebuild(_)),
         };
         Self {
             name: name.to_owned(),
@@ -104,6 +108,7 @@ impl Planned {
             destroys_data: steps.iter().any(destroys),
             cleans: steps.contains(&Step::Provide),
             deploys: steps.iter().any(|step| matches!(step, Step::Deploy(_) | Step::Rebuild(_))),
+            builds_raid: steps.iter().any(|step| matches!(step, Step::Raid(_))),
             left_alone: match machine.usage {
                 Usage::Free => None,
                 Usage::InUse => steps.is_empty().then_some("in use"),
@@ -119,6 +124,7 @@ impl Apply {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let mut wanted = Wanted::read(&manifest::read(&self.files)?)?;
         wanted.machines.iter_mut().for_each(|machine| machine.reinstalls = self.reinstall);
+        print_notes(&wanted.machines);
         let applied = Reconciler {
             session,
             timeout: self.timeout,
@@ -175,6 +181,19 @@ impl Apply {
         let mut outcomes = applied.machines(&wanted.machines, &plan).await;
         outcomes.extend(applied.claims(&wanted, &plan).await);
         report(session, outcomes, 0, began.elapsed())
+    }
+}
+
+/// Prints each note once, with the machines that it is about.
+fn print_notes(machines: &[Machine]) {
+    let mut names = BTreeMap::<_, Vec<_>>::new();
+    for machine in machines {
+        machine.notes.iter().for_each(|it| names.entry(it).or_default().push(&*machine.name));
+    }
+    for (note, names) in names {
+        let more =
+            if names.len() > 1 { format!(" and {} more", names.len() - 1) } else { String::new() };
+        eprintln!("{}", escaped(&format!("note: {}{more}: {note}", names[0])));
     }
 }
 

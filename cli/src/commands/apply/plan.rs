@@ -9,11 +9,11 @@ use bessemer_proto::v1::{
 };
 use tonic::Code;
 
-use super::Planned;
 use super::binding::{Occupant, check_origin, origin_in, origin_of_deployment};
 use super::comparison::{Verdict, judge};
 use super::difference::{self, Step};
 use super::fields::shares_secrets;
+use super::{Planned, raid};
 use crate::commands::older_members::is_unknown_call;
 use crate::failure::Failure;
 use crate::files::manifests::{Machine, Usage};
@@ -63,6 +63,10 @@ impl Reconciler<'_> {
         planned.is_unadopted = machine.usage == Usage::Free
             && machine.deployment.is_none()
             && difference::has_unadopted_system(&node, state);
+        if raid::pending(machine, &node).is_some() && !planned.builds_raid {
+            let note = format!("note: {name} gets its spec.raid only once it has no system");
+            eprintln!("{}", escaped(&note));
+        }
         let host = node.metadata.unwrap_or_default().name;
         let running =
             node.status.filter(|it| it.provision_state == "active").and_then(|it| it.deployment);

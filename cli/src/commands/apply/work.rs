@@ -1,5 +1,7 @@
 //! Executes a plan for all machines concurrently, and reads a node again after each step.
 
+use std::time::Duration;
+
 use bessemer_client::{Error, Goal, Refusal};
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{
@@ -11,10 +13,10 @@ use prost_types::FieldMask;
 use tonic::Code;
 use uuid::Uuid;
 
-use super::Planned;
 use super::binding::{ORIGIN_KEY, Occupant, origin_in, with_origin};
 use super::difference::{self, Step};
 use super::plan::{NodeDiff, Reconciler};
+use super::{Planned, raid};
 use crate::commands::node::fan_out::{Outcomes, Show, poll_interval, together};
 use crate::commands::node::order::send;
 use crate::commands::node::wait::{follow, request_warnings, with_warning_hints, with_warnings};
@@ -25,6 +27,9 @@ use crate::files::manifests::{Machine, Usage, Wanted, deployment_id};
 
 /// Retries of a step whose node has changed between the read and the request.
 const CONFLICTS_MAX: usize = 20;
+
+/// The time that Metal3 gives a system to shut down.
+const SHUTDOWN_SECONDS: u32 = 180;
 
 impl Reconciler<'_> {
     /// Reconciles all machines. `plan` is the plan that the user has seen.
@@ -72,7 +77,10 @@ impl Reconciler<'_> {
         let mut is_conflict = |it: &Refusal| it.code == Code::Aborted && conflicts.next().is_some();
         loop {
             let NodeDiff { node, steps, .. } = Box::pin(self.look(machine)).await?;
-            let Some(step) = steps.into_iter().next() else {
+            let has_asked = *last == Some(Step::ShutDown);
+            let forced =
+                |step| if has_asked && step == Step::ShutDown { Step::Power(false) } else { step };
+            let Some(step) = steps.into_iter().map(forced).next() else {
                 let gone = || Failure::failed(format!("node {} is gone", machine.name));
                 let node = node.ok_or_else(gone)?;
                 // A node that matches is this manifest's too.
@@ -97,9 +105,18 @@ impl Reconciler<'_> {
             {
                 warnings.extend(node.status.iter().flat_map(|it| it.order_warnings.clone()));
             }
-            let node = follow(self.session, node, &goal, self.timeout, poll_interval(count), show)
-                .await
-                .map_err(|failure| with_warning_hints(failure, &warnings))?;
+            let ended = follow(self.session, node, &goal, self.timeout, poll_interval(count), show);
+            let node = match ended.await {
+                Err(_) if step == Step::ShutDown => {
+                    *last = Some(step);
+                    continue;
+                }
+                ended => ended.map_err(|failure| with_warning_hints(failure, &warnings))?,
+            };
+            if let Step::Raid(work) = &step {
+                let recorded = self.session.client.update_node(raid::record(work, &node)).await;
+                recorded.map_err(|error| Failure::from(error).after_change())?;
+            }
             occupant.get_or_insert_default().follow(&step, Occupant::of(&node));
             *last = Some(step);
         }
@@ -187,7 +204,11 @@ impl Reconciler<'_> {
     ) -> Result<(Node, Goal), Error> {
         let client = &self.session.client;
         order.expected_facts.extend(facts.cloned());
-        let provides = matches!(order.action, Some(Action::Provide(_)));
+        let goal = match order.action {
+            Some(Action::Provide(_)) => "available",
+            Some(Action::Clean(_)) => "manageable",
+            _ => "active",
+        };
         let node = match (Box::pin(send(client, order.clone())).await, order.action) {
             // A member of version 0.1.0 does not know the RPC, and keeps nothing.
             (Err(Error::Refused(it)), Some(Action::Rebuild(mut request)))
@@ -198,7 +219,7 @@ impl Reconciler<'_> {
             }
             (result, _) => result,
         };
-        Ok((node?, Goal::State(if provides { "available" } else { "active" })))
+        Ok((node?, Goal::State(goal)))
     }
 
     /// Takes a step that destroys no data. `request` has the node's id and version.
@@ -240,10 +261,26 @@ impl Reconciler<'_> {
                 };
                 (client.set_node_power(request).await?, Goal::Power(state))
             }
-            Step::Wait(_) | Step::Provide | Step::Deploy(_) | Step::Rebuild(_) => {
+            Step::ShutDown => {
+                let request = shutdown(&name, version, self.timeout);
+                (client.set_node_power(request).await?, Goal::Power(PowerState::Off))
+            }
+            Step::Wait(_) | Step::Raid(_) | Step::Provide | Step::Deploy(_) | Step::Rebuild(_) => {
                 (node, Goal::Rest)
             }
         })
+    }
+}
+
+/// A shutdown that ends within the `timeout` of a step.
+pub(super) fn shutdown(node: &str, version: u64, timeout: Option<Duration>) -> SetNodePowerRequest {
+    let seconds = timeout.and_then(|it| u32::try_from(it.as_secs()).ok());
+    SetNodePowerRequest {
+        node: node.to_owned(),
+        version,
+        target: PowerTarget::SoftOff.into(),
+        limit_seconds: seconds.unwrap_or(SHUTDOWN_SECONDS).clamp(1, SHUTDOWN_SECONDS),
+        ..SetNodePowerRequest::default()
     }
 }
 
@@ -282,6 +319,7 @@ fn check_step(
 ) -> Result<(), Failure> {
     let name = &machine.name;
     let is_unannounced = match step {
+        Step::Raid(_) => !planned.builds_raid,
         Step::Provide => !planned.cleans,
         Step::Deploy(_) => !planned.deploys,
         Step::Rebuild(_) => !planned.is_rebuild,
@@ -339,6 +377,7 @@ fn destructive_order(
             let DeployNodeRequest { command_id, node, version, .. } = request;
             Action::Provide(NodeVerbRequest { command_id, node, version })
         }
+        Step::Raid(work) => Action::Clean(raid::cleaning(work, request)),
         Step::Provide => Action::ProvideAndDeploy(request),
         Step::Deploy(_) => Action::Deploy(request),
         Step::Rebuild(_) => return Some(rebuild_order(machine, request)),

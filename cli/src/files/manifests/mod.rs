@@ -43,6 +43,20 @@ pub(crate) struct Machine {
     pub(crate) namespace: Option<String>,
     /// The manifest's kind and namespace. Empty for the host of a claim, whose allocation has it.
     pub(crate) origin: String,
+    /// The RAID that a cleaning builds while the machine is free.
+    pub(crate) raid: Option<RaidWork>,
+    /// What the manifest has, and `apply` ignores.
+    pub(crate) notes: Vec<String>,
+}
+
+/// The cleaning that gives a machine the RAID of its manifest.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RaidWork {
+    /// Identifies the request.
+    pub(crate) digest: String,
+    pub(crate) is_software: bool,
+    /// False if it only deletes.
+    pub(crate) creates: bool,
 }
 
 impl Machine {

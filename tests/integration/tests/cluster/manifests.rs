@@ -10,7 +10,7 @@ use bessemer_testkit::redfish::SYSTEM;
 use bessemer_testkit::{Cluster, digest_of_file};
 
 use crate::images::placed;
-use crate::redfish_site::{Site, said};
+use crate::redfish_site::{Site, mac_address, said};
 
 /// Everything that a Metal3 user has in a file. `BMCn` and the image's details are filled in.
 const MANIFESTS: &str = r"
@@ -225,4 +225,40 @@ async fn host_in_use_is_adopted_and_never_touched() {
         assert_eq!(site.status("running").await.provision_state, "active");
     }
     assert_eq!(bmc.orders(), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offline_host_is_asked_to_shut_down_before_its_power_is_cut() {
+    let site = Site::start(1).await;
+    let bmc = site.bmc(0);
+    let allowed = "/Actions/#ComputerSystem.Reset/ResetType@Redfish.AllowableValues";
+    // The simulator refuses a shutdown.
+    bmc.bend(SYSTEM, allowed, ["On", "ForceOff", "GracefulShutdown"].into());
+    let image = placed(&site.cluster);
+    let file = site.cluster.home().join("host.yaml");
+    let manifest = format!(
+        "kind: BareMetalHost\nmetadata: {{name: h}}\nspec:\n  online: false\n  \
+         bootMACAddress: '{}'\n  bmc: {{address: 'redfish-virtualmedia+{}'}}\n  \
+         image: {{url: 'file://{}', checksum: '{}'}}\n",
+        mac_address(0),
+        bmc.address,
+        image.display(),
+        digest_of_file(&image).unwrap(),
+    );
+    fs::write(&file, manifest).unwrap();
+    let applied = apply(&site.cluster, &file, &[]).await;
+    assert!(applied.status.success(), "{}", said(&applied));
+    let orders = bmc.orders();
+    let [.., asked, forced] = &orders[..] else { panic!("{orders:?}") };
+    assert!(asked.contains("GracefulShutdown") && forced.contains("ForceOff"), "{orders:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dry_run_asks_for_the_address_of_a_host_that_boots_by_ipxe() {
+    let site = Site::start(0).await;
+    let file = site.cluster.home().join("host.yaml");
+    fs::write(&file, "kind: BareMetalHost\nmetadata: {name: h}\nspec: {bmc: {address: 127.0.0.1}}")
+        .unwrap();
+    let tried = apply(&site.cluster, &file, &["--dry-run", "--strict"]).await;
+    assert!(!tried.status.success() && said(&tried).contains("MAC"), "{}", said(&tried));
 }

@@ -2,10 +2,11 @@
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::ProvisionState;
+use bessemer_domain::model::node::{BootInterface, Plan, ProvisionState};
 use bessemer_domain::model::resource::Edit;
+use bessemer_domain::queries::readiness;
 use bessemer_domain::queries::warnings::of_network;
-use bessemer_domain::{Cause, CommandBody, Invalid, Rejection, State};
+use bessemer_domain::{Cause, CommandBody, Invalid, Reason, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::preview_changes_request::change::Request;
 use bessemer_proto::v1::preview_changes_response::Outcome;
@@ -15,6 +16,7 @@ use bessemer_wire::{ApiError, port};
 use super::order::{self, Target};
 use super::{Api, Caller, Freshness, Requester};
 use crate::operations::deployment::pipeline::Purpose;
+use crate::operations::deployment::preflight::refusal;
 use crate::operations::port::PORTS;
 use crate::operations::reference::new_id;
 use crate::operations::validation::check_address;
@@ -101,6 +103,7 @@ impl Api {
         let (action, terms) = order::parse(requester, &state, order)?;
         let reference = action.header().node;
         let node = Target::find(requester, &state, &reference)?.node;
+        let id = node.id;
         if node.provision.state == ProvisionState::Enroll {
             check_address(&node.spec).map_err(|error| {
                 Invalid::new("node", &reference, format!("cannot be managed: {error}"))
@@ -117,7 +120,8 @@ impl Api {
         let target = Target::find(requester, &state, &reference)?;
         let body = Box::pin(self.command_for(target, action, terms, &mut Vec::new())).await?;
         let warning = body.terms().and_then(|it| it.first_boot_warning.clone());
-        self.try_command(&mut state, body).map(|()| warning)
+        self.try_command(&mut state, body)?;
+        check_port(&state, id).map(|()| warning)
     }
 
     /// The caller waits for the node's work, so a rejection for its state does not count.
@@ -129,6 +133,23 @@ impl Api {
                 Err(state.try_command(&command).err().unwrap_or_else(|| rejection.into()).into())
             }
         }
+    }
+}
+
+/// An order leaves an unidentifiable node to its conductor, whose BMC may know the machine's UUID.
+/// That does not help a machine that asks for its boot script by MAC address.
+fn check_port(state: &State, node: NodeId) -> Result<(), ApiError> {
+    let Some(node) = state.node(node).filter(|it| {
+        it.spec.boot_interface() == BootInterface::Ipxe
+            && it.plan.as_ref().is_some_and(Plan::uses_agent)
+    }) else {
+        return Ok(());
+    };
+    match readiness::check_agent(state, node, None) {
+        Err(problem) if problem.reason == Reason::NodeNotIdentifiable => {
+            Err(refusal(node, &problem))
+        }
+        Ok(()) | Err(_) => Ok(()),
     }
 }
 

@@ -329,6 +329,29 @@ async fn volumes_are_kept_if_their_replacement_does_not_fit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn apply_builds_the_raid_of_a_host_once() {
+    let lab = lab_with(&[]).await;
+    let machine = machine(&lab);
+    let file = lab.file("host.yaml");
+    let address = &lab.site.bmc(0).address;
+    for (volumes, expected) in [("{level: '1', name: mirror}", 1), ("", 0)] {
+        let manifest = format!(
+            "kind: Secret\nmetadata: {{name: bmc}}\n\
+             stringData: {{username: admin, password: secret}}\n---\n\
+             kind: BareMetalHost\nmetadata: {{name: n}}\nspec:\n  \
+             bmc: {{address: 'redfish-virtualmedia+{address}', credentialsName: bmc}}\n  \
+             automatedCleaningMode: disabled\n  raid: {{hardwareRAIDVolumes: [{volumes}]}}\n"
+        );
+        fs::write(&file, manifest).unwrap();
+        let apply = format!("apply -f {file}");
+        assert!(lab.site.succeeds(&apply).await.contains("DELETE ITS RAID VOLUMES"));
+        assert_eq!(machine.bmc(|bmc| bmc.volumes().len()), expected);
+        assert_eq!(lab.site.status("n").await.provision_state, "available");
+        assert!(lab.site.succeeds(&apply).await.contains("is up to date"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn inspection_reads_the_firmware_while_the_machine_runs() {
     let lab = lab_with(&[]).await;
     let machine = machine(&lab);

@@ -1,19 +1,23 @@
-//! Translates Metal3's BareMetalHost, Metal3Machine and Metal3MachineTemplate. An unsupported field
-//! is an error that names it.
+//! Translates Metal3's BareMetalHost, Metal3Machine and Metal3MachineTemplate. An unknown field is
+//! an error that names it.
+
+mod address;
+mod fields;
+mod raid;
 
 use std::collections::BTreeMap;
 
 use bessemer_domain::model::port::MacAddress;
 use bessemer_proto::v1::{ConfigDrive, DeploymentSpec, ImageSpec, NodeSpec};
 use bessemer_runtime::text;
-use bessemer_wire::redact::without_login;
 use prost_types::Struct;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use url::Url;
 
+use self::address::Bmc;
+use self::raid::Raid;
 use super::manifest::Manifest;
-use super::secrets::{Secrets, Values};
+use super::secrets::Secrets;
 use super::{Claim, Machine, Usage};
 use crate::arguments::to_struct;
 use crate::failure::Failure;
@@ -33,8 +37,9 @@ struct HostSpec {
     #[serde(default)]
     boot_mode: String,
     bmc: Bmc,
-    #[serde(default, deserialize_with = "boolean")]
-    externally_provisioned: Option<bool>,
+    /// Read before the others, because it decides their fate.
+    #[serde(rename = "externallyProvisioned", default, deserialize_with = "boolean")]
+    _externally_provisioned: Option<bool>,
     #[serde(default)]
     root_device_hints: Option<RootDeviceHints>,
     #[serde(default)]
@@ -45,17 +50,9 @@ struct HostSpec {
     user_data: Option<SecretReference>,
     network_data: Option<SecretReference>,
     meta_data: Option<SecretReference>,
-    /// Fields that other controllers write, and that are ignored.
-    #[serde(rename = "consumerRef", default)]
-    _consumer_ref: Value,
-    #[serde(rename = "hardwareProfile", default)]
-    _hardware_profile: Value,
-    #[serde(rename = "architecture", default)]
-    _architecture: Value,
-    #[serde(rename = "taints", default)]
-    _taints: Value,
-    #[serde(rename = "inspectionMode", default)]
-    _inspection_mode: Value,
+    #[serde(default)]
+    hardware_profile: String,
+    raid: Option<Raid>,
     #[serde(default, deserialize_with = "boolean")]
     disable_power_off: Option<bool>,
     #[serde(default)]
@@ -67,16 +64,6 @@ fn boolean<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<b
     Option::<Value>::deserialize(deserializer)?
         .map(|value| crate::files::input::boolean(&value).ok_or_else(wrong))
         .transpose()
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct Bmc {
-    address: String,
-    #[serde(default)]
-    credentials_name: String,
-    #[serde(default, deserialize_with = "boolean")]
-    disable_certificate_verification: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -191,20 +178,25 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
             ..Machine::default()
         });
     }
+    let external = manifest.body.get("spec").and_then(|it| it.get("externallyProvisioned"));
+    let is_in_use =
+        external.and_then(crate::files::input::boolean) == Some(true) || is_provisioned(manifest);
+    let (manifest, mut notes) = fields::sift(manifest, is_in_use)?;
+    let manifest = &manifest;
     let spec: HostSpec = manifest.part("spec")?;
-    let usage = if spec.externally_provisioned == Some(true) || is_provisioned(manifest) {
-        Usage::InUse
-    } else {
-        Usage::Free
-    };
     let credentials = match spec.bmc.credentials_name.as_str() {
         "" => BTreeMap::new(),
         name => secrets.find(manifest, "spec.bmc.credentialsName", "", name)?.clone(),
     };
     let hints = spec.root_device_hints.map(RootDeviceHints::for_ironic).unwrap_or_default();
+    // Only the node gets the hints of a profile: a change of those moves no system onto data.
+    let own_hints = match hints.is_empty() {
+        true => profile_hints(&spec.hardware_profile, &mut notes),
+        false => hints.clone(),
+    };
     let mut properties = Map::new();
-    if !hints.is_empty() {
-        properties.insert("root_device".to_owned(), json!(hints));
+    if !own_hints.is_empty() {
+        properties.insert("root_device".to_owned(), json!(own_hints));
     }
     if let Some(capabilities) = capabilities(manifest, &spec.boot_mode)? {
         properties.insert("capabilities".to_owned(), capabilities.into());
@@ -221,17 +213,9 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
         node.extra = labels.as_object().map(to_struct);
     }
     node.disable_power_off = spec.disable_power_off.unwrap_or_default();
-    if !spec.preprovisioning_network_data_name.is_empty() {
-        let key = "spec.preprovisioningNetworkDataName";
-        let values = secrets.find(manifest, key, "", &spec.preprovisioning_network_data_name)?;
-        let data = values.get("networkData").or_else(|| values.get("value")).ok_or_else(|| {
-            let advice =
-                if values.contains_key("nmstate") { ", and nmstate is not read" } else { "" };
-            manifest.refused(&format!("the secret of {key} has no networkData{advice}"))
-        })?;
-        node.network_data = Some(document(manifest, key, data)?);
-    }
-    reach(manifest, &spec.bmc, &credentials, &mut node)?;
+    node.network_data = network(manifest, secrets, &spec.preprovisioning_network_data_name)?;
+    notes.extend(address::configure(manifest, &spec.bmc, &credentials, &mut node)?);
+    let raid = spec.raid.map(|it| it.configure(manifest, !own_hints.is_empty(), &mut node));
     let drive = [&spec.user_data, &spec.network_data, &spec.meta_data];
     let drive = config_drive(manifest, secrets, drive)?;
     let deployment = spec.image.map(|image| {
@@ -256,8 +240,41 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
         namespace: Some(manifest.namespace.clone()),
         origin: manifest.origin(),
         verifies_certificate: spec.bmc.disable_certificate_verification == Some(false),
-        usage,
+        usage: if is_in_use { Usage::InUse } else { Usage::Free },
+        raid: raid.transpose()?.flatten(),
+        notes,
     })
+}
+
+/// The hints of Metal3's hardware profiles. Its default profile, `unknown`, says nothing about the
+/// machine.
+fn profile_hints(profile: &str, notes: &mut Vec<String>) -> BTreeMap<String, String> {
+    let (name, value) = match profile {
+        "dell" => ("hctl", "0:0:0:0"),
+        "dell-raid" => ("hctl", "0:2:0:0"),
+        "libvirt" => ("name", "/dev/vda"),
+        "openstack" => ("name", "/dev/vdb"),
+        other => {
+            let is_known = ["", "unknown", "empty"].contains(&other);
+            notes.extend((!is_known).then(|| fields::OTHER_PROFILE.note()));
+            return BTreeMap::new();
+        }
+    };
+    [(name.to_owned(), format!("s== {value}"))].into()
+}
+
+/// The preprovisioning network in the Secret with this name, if there is a name.
+fn network(manifest: &Manifest, secrets: &Secrets, name: &str) -> Result<Option<Struct>, Failure> {
+    if name.is_empty() {
+        return Ok(None);
+    }
+    let key = "spec.preprovisioningNetworkDataName";
+    let values = secrets.find(manifest, key, "", name)?;
+    let data = values.get("networkData").or_else(|| values.get("value")).ok_or_else(|| {
+        let advice = if values.contains_key("nmstate") { ", and nmstate is not read" } else { "" };
+        manifest.refused(&format!("the secret of {key} has no networkData{advice}"))
+    })?;
+    document(manifest, key, data).map(Some)
 }
 
 /// The host's `detached` or `paused` annotation, if it has one.
@@ -351,65 +368,6 @@ fn cleaned(manifest: &Manifest, mode: &str) -> Result<Option<bool>, Failure> {
     }
 }
 
-/// Configures the node from the BMC's address: `ipmi://HOST`,
-/// `redfish://HOST/redfish/v1/Systems/1`, `redfish-virtualmedia+http://…`, or a vendor's alias of
-/// these.
-fn reach(
-    manifest: &Manifest,
-    bmc: &Bmc,
-    credentials: &Values,
-    node: &mut NodeSpec,
-) -> Result<(), Failure> {
-    let refuse = |reason: &str| {
-        Err(manifest
-            .refused(&format!("spec.bmc.address `{}` {reason}", without_login(&bmc.address))))
-    };
-    if bmc.address.contains('@') {
-        return refuse("has a login in it; put that into the Secret of spec.bmc.credentialsName");
-    }
-    let (scheme, rest) = bmc.address.split_once("://").unwrap_or(("ipmi", &bmc.address));
-    let (kind, transport) = scheme.split_once('+').unwrap_or((scheme, "https"));
-    let (driver, boot_interface) = match kind {
-        "ipmi" | "libvirt" => ("ipmi", ""),
-        "redfish" | "idrac" | "idrac-redfish" | "ilo5-redfish" => ("redfish", "ipxe"),
-        "redfish-virtualmedia" | "idrac-virtualmedia" | "ilo5-virtualmedia" => {
-            ("redfish", "redfish-virtual-media")
-        }
-        "redfish-uefihttp" => ("redfish", "http"),
-        _ => return refuse("has an unknown protocol"),
-    };
-    let Ok(url) = Url::parse(&format!("{transport}://{rest}")) else {
-        return refuse("is not an address");
-    };
-    let host = url.host_str().unwrap_or_default();
-    let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
-    let mut info = Map::new();
-    if driver == "ipmi" {
-        // Only a URL has brackets around an IPv6 address.
-        info.insert("ipmi_address".to_owned(), host.trim_matches(['[', ']']).into());
-        info.extend(url.port().map(|port| ("ipmi_port".to_owned(), port.into())));
-    } else {
-        info.insert("redfish_address".to_owned(), format!("{transport}://{host}{port}").into());
-        if url.path().len() > 1 {
-            info.insert("redfish_system_id".to_owned(), url.path().into());
-        }
-        if bmc.disable_certificate_verification == Some(true) {
-            info.insert("redfish_verify_ca".to_owned(), false.into());
-        }
-    }
-    for key in ["username", "password"] {
-        let value = credentials.get(key).map(|value| text::decode(value)).transpose();
-        let value = value
-            .map_err(|error| manifest.refused(&format!("the BMC's {key}: {error}")))?
-            .map(|value| value.trim_end().into());
-        info.extend(value.map(|value| (format!("{driver}_{key}"), value)));
-    }
-    node.driver = driver.to_owned();
-    node.boot_interface = boot_interface.to_owned();
-    node.driver_info = Some(to_struct(&info));
-    Ok(())
-}
-
 fn deployment(
     manifest: &Manifest,
     image: Image,
@@ -497,214 +455,4 @@ fn config_drive(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::Wanted;
-    use super::super::manifest::of;
-    use super::*;
-    use crate::output::json as shown;
-
-    const HOST: &str = r##"
-apiVersion: v1
-kind: Secret
-metadata: {name: host-0-bmc}
-data: {username: YWRtaW4K, password: aHVudGVyMg==}
----
-apiVersion: v1
-kind: Secret
-metadata: {name: user-data}
-stringData: {userData: "#cloud-config", value: unused}
----
-apiVersion: metal3.io/v1alpha1
-kind: BareMetalHost
-metadata: {name: host-0, labels: {rack: "7"}}
-spec:
-  online: true
-  bootMACAddress: 52:54:00:AB:CD:01
-  bmc:
-    address: redfish-virtualmedia+http://192.0.2.1:8000/redfish/v1/Systems/1
-    credentialsName: host-0-bmc
-  rootDeviceHints: {serialNumber: A1, minSizeGigabytes: 20}
-  image:
-    url: http://mirror/os.qcow2
-    checksum: http://mirror/os.qcow2.sha256
-    checksumType: sha256
-    format: qcow2
-  userData: {name: user-data, namespace: metal3}
-"##;
-
-    #[test]
-    fn translates_host_to_node_and_deployment() {
-        let wanted = Wanted::read(&of(HOST)).unwrap();
-        let [machine] = &wanted.machines[..] else { panic!("{wanted:?}") };
-        assert_eq!((machine.name.as_str(), machine.is_on), ("host-0", Some(true)));
-        assert_eq!(machine.ports, ["52:54:00:ab:cd:01"]);
-        let expected = json!({
-            "driver": "redfish",
-            "boot_interface": "redfish-virtual-media",
-            "resource_class": "baremetal",
-            "extra": {"labels": {"rack": "7"}},
-            "properties": {"root_device": {"serial": "s== A1", "size": ">= 20"}},
-            "driver_info": {
-                "redfish_address": "http://192.0.2.1:8000",
-                "redfish_system_id": "/redfish/v1/Systems/1",
-                "redfish_username": "admin",
-                "redfish_password": "hunter2",
-            },
-        });
-        assert_eq!(shown(&machine.spec), expected);
-        let deployment = machine.deployment.as_ref().unwrap();
-        assert_eq!(deployment.config_drive.as_ref().unwrap().user_data, b"#cloud-config");
-        assert_eq!(deployment.root_device["size"], ">= 20");
-        let image = deployment.image.as_ref().unwrap();
-        assert_eq!((image.os_hash_algo.as_str(), image.checksum.as_str()), ("sha256", ""));
-    }
-
-    #[test]
-    fn keeps_power_if_online_is_unset() {
-        let wanted = Wanted::read(&of(&HOST.replace("  online: true\n", ""))).unwrap();
-        assert_eq!(wanted.machines[0].is_on, None);
-    }
-
-    #[test]
-    fn translates_root_device_hints_like_metal3() {
-        let hints: RootDeviceHints = serde_json::from_value(json!({
-            "deviceName": "/dev/disk/by-path/pci-0000:01:00.0-nvme-1",
-            "model": "SSD 980",
-            "minSizeGigabytes": 0,
-            "wwn": "",
-            "rotational": false,
-        }))
-        .unwrap();
-        let expected = json!({
-            "by_path": "s== /dev/disk/by-path/pci-0000:01:00.0-nvme-1",
-            "model": "<in> SSD 980",
-            "rotational": "false",
-        });
-        assert_eq!(json!(hints.for_ironic()), expected);
-        // The cluster rejects root device hints for a deployment that writes no disk.
-        let live = HOST.replace("format: qcow2", "format: live-iso");
-        let wanted = Wanted::read(&of(&live)).unwrap();
-        let deployment = wanted.machines[0].deployment.as_ref().unwrap();
-        assert_eq!(deployment.boot_iso, "http://mirror/os.qcow2");
-        assert!(deployment.root_device.is_empty());
-    }
-
-    #[test]
-    fn brackets_ipv6_address_only_in_urls() {
-        for (address, key, expected) in [
-            ("ipmi://[fd00::5]", "ipmi_address", "fd00::5"),
-            ("redfish://[fd00::5]:8000", "redfish_address", "https://[fd00::5]:8000"),
-        ] {
-            let spec = format!("{{bmc: {{address: '{address}'}}}}");
-            let text = format!("kind: BareMetalHost\nmetadata: {{name: h}}\nspec: {spec}\n");
-            let wanted = Wanted::read(&of(&text)).unwrap();
-            assert_eq!(shown(&wanted.machines[0].spec)["driver_info"][key], expected);
-        }
-    }
-
-    #[test]
-    fn translates_machines_and_templates_to_claims() {
-        let spec =
-            "{image: {url: 'http://a/b', checksum: ab}, hostSelector: {matchLabels: {rack: '7'}}}";
-        let text = format!(
-            "kind: Metal3Machine\nmetadata: {{name: a}}\nspec: {spec}\n---\n\
-             kind: Metal3MachineTemplate\nmetadata: {{name: b}}\nspec: {{template: {{spec: {spec}}}}}\n"
-        );
-        let claims = Wanted::read(&of(&text)).unwrap().claims;
-        assert_eq!(claims.len(), 2);
-        assert_eq!(claims[0].labels["rack"], "7");
-        assert_eq!(claims[0].deployment, claims[1].deployment);
-    }
-
-    #[test]
-    fn rejects_unsupported_fields_by_name() {
-        let of_host = |spec: &str| {
-            let text = format!("kind: BareMetalHost\nmetadata: {{name: h}}\nspec: {spec}\n");
-            Wanted::read(&of(&text)).unwrap_err().to_string()
-        };
-        let cases = [
-            ("{online: true}", "missing field `bmc`"),
-            ("{bmc: {address: 'telnet://a'}}", "`telnet://a` has an unknown protocol"),
-            ("{bmc: {address: 'ipmi://a', credentialsName: s}}", "secret `s`, which is not among"),
-            ("{bmc: {address: 'ipmi://a'}, raid: {}}", "unknown field `raid`"),
-            ("{bmc: {address: 'ipmi://a'}, bootMode: bios}", "spec.bootMode `bios` is not one of"),
-            (
-                "{bmc: {address: 'ipmi://a'}, rootDeviceHints: {serial: a}}",
-                "unknown field `serial`",
-            ),
-            ("{bmc: {address: 'ipmi://a'}, image: {url: 'http://a'}}", "checksum is required"),
-        ];
-        for (spec, said) in cases {
-            let error = of_host(spec);
-            assert!(error.contains("BareMetalHost `h`") && error.contains(said), "{error}");
-        }
-        let error = Wanted::read(&of("kind: Pod\nmetadata: {name: p}")).unwrap_err().to_string();
-        assert!(error.contains("kind `Pod` is not one of"), "{error}");
-    }
-
-    #[test]
-    fn hosts_in_use_are_recognised() {
-        let annotated = |annotation: &str| {
-            HOST.replace(
-                "{name: host-0, ",
-                &format!("{{name: host-0, annotations: {{{annotation}}}, "),
-            )
-        };
-        for (text, expected) in [
-            (HOST.to_owned(), Usage::Free),
-            (format!("{HOST}status: {{provisioning: {{state: available}}}}"), Usage::Free),
-            (format!("{HOST}status: {{provisioning: {{state: provisioned}}}}"), Usage::InUse),
-            (format!("{HOST}  externallyProvisioned: true"), Usage::InUse),
-            (
-                annotated(
-                    r#"baremetalhost.metal3.io/status: '{"provisioning": {"state": "provisioned"}}'"#,
-                ),
-                Usage::InUse,
-            ),
-            (annotated("baremetalhost.metal3.io/detached: ''"), Usage::LeftAlone("detached")),
-            (annotated("baremetalhost.metal3.io/paused: ''"), Usage::LeftAlone("paused")),
-        ] {
-            assert_eq!(Wanted::read(&of(&text)).unwrap().machines[0].usage, expected, "{text}");
-        }
-    }
-
-    #[test]
-    fn secrets_are_matched_by_namespace_and_name() {
-        let secret = |namespace: &str| {
-            format!(
-                "kind: Secret\nmetadata: {{name: bmc, namespace: {namespace}}}\nstringData: {{username: u, password: of-{namespace}}}\n---\n"
-            )
-        };
-        let read = |namespace: &str| {
-            let host = format!(
-                "kind: BareMetalHost\nmetadata: {{name: h, namespace: {namespace}}}\nspec: {{bmc: {{address: 'ipmi://a', credentialsName: bmc}}}}"
-            );
-            Wanted::read(&of(&format!("{}{}{host}", secret("a"), secret("b"))))
-        };
-        for namespace in ["a", "b"] {
-            let spec = shown(&read(namespace).unwrap().machines[0].spec);
-            assert_eq!(spec["driver_info"]["ipmi_password"], format!("of-{namespace}"));
-        }
-        let refused = read("c").unwrap_err().to_string();
-        assert!(refused.contains("not in namespace `c` but in `a`, `b`"), "{refused}");
-    }
-
-    #[test]
-    fn empty_fields_are_absent_and_wrong_ones_are_named() {
-        let read = |spec: &str| {
-            let text = format!(
-                "kind: Secret\nmetadata: {{name: u, namespace: rack}}\nstringData: {{value: '#!/bin/sh'}}\n---\n\
-                 kind: BareMetalHost\nmetadata: {{name: h, namespace: rack}}\nspec: {{bmc: {{address: a}}, {spec}}}"
-            );
-            crate::files::manifests::Wanted::read(&crate::files::manifests::manifest::of(&text))
-        };
-        let error = read("rootDeviceHints: {minSizeGigabytes: '400'}").unwrap_err().to_string();
-        assert!(error.contains("spec.rootDeviceHints.minSizeGigabytes"), "{error}");
-
-        let wanted =
-            read("description: null, image: {url: 'oci://a/b'}, userData: {name: u}").unwrap();
-        let request = crate::output::json(&wanted.machines[0].request("h").unwrap());
-        assert_eq!(request["config_drive"]["meta_data"]["metal3-namespace"], "rack");
-        assert_eq!(request["deploy_interface"], Value::Null);
-    }
-}
+mod tests;
