@@ -44,12 +44,7 @@ pub fn find(file: &[u8], file_name: &str) -> Result<Digest, NoChecksum> {
     {
         return Ok(bare);
     }
-    let entries: Vec<_> = lines
-        .into_iter()
-        .filter_map(|line| {
-            bsd_line(line).or_else(|| gnu_line(line)).or_else(|| powershell_line(line))
-        })
-        .collect();
+    let entries: Vec<_> = lines.into_iter().filter_map(entry).collect();
     if entries.is_empty() && std::str::from_utf8(file).is_err() {
         return Err(NoChecksum::NotText);
     }
@@ -69,6 +64,27 @@ pub fn find(file: &[u8], file_name: &str) -> Result<Digest, NoChecksum> {
         return Err(NoChecksum::Ambiguous { file_name, algorithm });
     }
     Ok(strongest)
+}
+
+/// [`find`] in the file `own_name`. One that is named after the image, as `NAME.sha256`, and lists
+/// a single file, means the image by any name: mirrors link to a build, and to its checksum.
+pub fn find_in_named(file: &[u8], own_name: &str, file_name: &str) -> Result<Digest, NoChecksum> {
+    let found = find(file, file_name);
+    let is_companion = own_name.strip_prefix(file_name).is_some_and(|it| it.starts_with('.'));
+    if !is_companion || !matches!(found, Err(NoChecksum::NotListed { .. })) {
+        return found;
+    }
+    let text = String::from_utf8_lossy(file);
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let mut names = lines.filter(|it| !it.starts_with('#')).filter_map(entry).map(|it| it.1);
+    match names.next().filter(|first| names.all(|it| it == *first)) {
+        Some(only) => find(file, only.strip_prefix("./").unwrap_or(only)),
+        None => found,
+    }
+}
+
+fn entry(line: &str) -> Option<(Digest, &str)> {
+    bsd_line(line).or_else(|| gnu_line(line)).or_else(|| powershell_line(line))
 }
 
 /// `digest  name` or `digest *name`.
@@ -147,6 +163,20 @@ mod tests {
         let odd = "a+b (1) [x].img";
         assert_eq!(found(&format!("{sha256}  {odd}"), odd), Ok(sha256.clone()));
         assert_eq!(found(&format!("SHA256 ({odd}) = {sha256}"), odd), Ok(sha256));
+    }
+
+    #[test]
+    fn companion_file_may_name_the_build() {
+        let sha256 = digest(Algorithm::Sha256, 'a');
+        let one = format!("{sha256}  os-Build7.12.raw\n");
+        let two = format!("{one}{sha256}  other.raw\n");
+        let found = |file: &str, name| find_in_named(file.as_bytes(), name, "os.raw");
+        assert_eq!(found(&one, "os.raw.sha256").unwrap().to_string(), sha256);
+        for (file, name) in
+            [(&one, "SHA256SUMS"), (&one, "os.raw2.sha256"), (&two, "os.raw.sha256")]
+        {
+            assert!(matches!(found(file, name), Err(NoChecksum::NotListed { .. })), "{name}");
+        }
     }
 
     #[test]

@@ -143,7 +143,9 @@ async fn listed(shared: &Shared, request: &Request, url: &Url) -> Result<Digest,
         message,
     };
     let file = bessemer_runtime::text::decode(&file).map_or(file, String::into_bytes);
-    let digest = checksum_file::find(&file, &request.file_name())
+    let own_name = url.path().rsplit('/').next().unwrap_or_default();
+    let own_name = percent_encoding::percent_decode_str(own_name).decode_utf8_lossy();
+    let digest = checksum_file::find_in_named(&file, &own_name, &request.file_name())
         .map_err(|error| invalid(error.to_string()))?;
     if digest.algorithm() == Algorithm::Md5 && !shared.config.allow_md5 {
         return Err(invalid(format!("it lists only {MD5_REFUSED}")));
