@@ -144,7 +144,7 @@ pub fn changes_from_proto(
 }
 
 /// Whether an update depends on the current node: `driver_info` and `instance_info` may contain
-/// masks that refer to stored secrets.
+/// masks that refer to stored secrets, and the RAID interface says what a RAID layout means.
 #[must_use]
 pub fn depends_on_current(update: &v1::UpdateNodeRequest) -> bool {
     let paths = update.update_mask.as_ref().map_or(&[][..], |mask| &mask.paths);
@@ -153,7 +153,7 @@ pub fn depends_on_current(update: &v1::UpdateNodeRequest) -> bool {
             || path.starts_with("spec.driver_info")
             || path.starts_with("spec.instance_info")
     };
-    paths.iter().any(holds_secrets)
+    paths.iter().any(|path| holds_secrets(path) || path == "spec.target_raid_config")
 }
 
 /// Rejects an update that redirects `driver_info` to another BMC without supplying its secrets

@@ -2,8 +2,8 @@
 
 use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{
-    ApplyRaid, Argument, ArgumentType, FirmwareStep, OfferedStep, REQUESTED_STEPS_MAX,
-    RequestedStep, STEP_LIMIT_SECONDS_MAX, UniversalStep,
+    Argument, ArgumentType, FirmwareStep, JsonMap, OfferedStep, REQUESTED_STEPS_MAX, RaidConfig,
+    RaidKind, RaidLayout, RequestedStep, STEP_LIMIT_SECONDS_MAX, UniversalStep,
 };
 use bessemer_proto::v1;
 
@@ -106,24 +106,33 @@ fn one_from_proto(
     priority: impl FnOnce() -> Result<u32, Invalid>,
 ) -> Result<RequestedStep, Invalid> {
     let priority = step.priority.map_or_else(priority, Ok)?;
-    let args = json::from_proto("args", step.args.as_ref())?;
+    let mut args = json::from_proto("args", step.args.as_ref())?;
     if let Some((name, _)) = args.iter().find(|(name, value)| mask::holds_mask(name, value)) {
         let reason =
             "is the mask of a secret, which a list of steps does not have; give the secret";
         return Err(Invalid::new(&format!("args.{name}"), mask::MASK, reason));
     }
     let name = name_from_proto(step)?;
-    if name == "raid.apply_configuration"
-        && let Ok(apply) = serde_json::from_value::<ApplyRaid>(args.clone().into())
-    {
-        apply.entries().map_err(|error| {
-            let reason = format!("{error} (this step makes only the volumes of controllers)");
-            Invalid::new("args.raid_config", "…", reason)
-        })?;
+    if name == "raid.apply_configuration" {
+        read_raid_config(&mut args)?;
     }
     let unless_told = name.starts_with(BURN_IN).then_some(STEP_LIMIT_SECONDS_MAX);
     let limit_seconds = Some(step.limit_seconds).filter(|limit| *limit != 0).or(unless_told);
     Ok(RequestedStep { step: name, args, priority, limit_seconds })
+}
+
+/// Checks the layout of `raid.apply_configuration`, and gives it the form that is stored.
+fn read_raid_config(args: &mut JsonMap) -> Result<(), Invalid> {
+    if let Some(serde_json::Value::Object(document)) = args.get_mut("raid_config") {
+        RaidLayout::parse(document).and_then(|it| it.check(RaidKind::Controller)).map_err(
+            |it| {
+                let reason = format!("{it} (this step makes only the volumes of controllers)");
+                Invalid::new("args.raid_config", "…", reason)
+            },
+        )?;
+        *document = RaidConfig::as_given(document.clone()).to_json();
+    }
+    Ok(())
 }
 
 /// The step's name, with its interface where that is not `deploy`.

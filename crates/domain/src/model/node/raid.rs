@@ -20,8 +20,8 @@ const REQUESTED: &str = "requested";
 pub struct RaidConfig {
     /// The arrays, in creation order.
     pub logical_disks: Vec<LogicalDisk>,
-    /// The document, if it says more than `logical_disks`. Those are then only for earlier versions,
-    /// and may be empty.
+    /// The document, if it says more than `logical_disks`. Those are then only for earlier
+    /// versions, and may be empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested: Option<JsonMap>,
 }

@@ -7,8 +7,8 @@
 //!    unchanged hints, the machine must be complete, because the system's disk may only be loose.
 //!
 //! On a machine without a system's disk, the disk of the last rule need not be blank. A software
-//! array with `is_root_volume: true` comes first there. One with `false` needs hints that select it,
-//! and no other disk.
+//! array with `is_root_volume: true` comes first there. One with `false` needs hints that select
+//! it, and no other disk.
 
 use super::identity::{has_other_ids, has_similar_size, stable_hints};
 use super::plan::DiskFlags;

@@ -370,3 +370,18 @@ async fn verification_records_the_system_of_a_node_that_names_none() {
     let history = site.succeeds("node history n").await;
     assert_eq!(history.matches("system /redfish/v1/Systems/1").count(), 1, "{history}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn layout_without_a_controller_follows_the_raid_interface_by_every_road() {
+    let lab = lab_with(&[]).await;
+    let machine = machine(&lab);
+    machine.enroll("--raid-interface redfish").await;
+    let config = json!({"logical_disks": [{"size_gb": 0, "raid_level": "1"}]});
+    machine.node("set", &format!("--target-raid-config {config}")).await;
+    machine.node("clean", "--clean-step create_configuration --wait").await;
+    assert_eq!(machine.bmc(|bmc| bmc.volumes().len()), 1);
+    let args = json!({"raid_config": config});
+    let steps = json!([{"interface": "raid", "step": "apply_configuration", "args": args}]);
+    machine.node("clean", &format!("--plugin-steps {steps} --wait")).await;
+    assert_eq!(machine.bmc(|bmc| bmc.volumes().len()), 1);
+}
