@@ -93,14 +93,14 @@ impl Machine {
     }
 
     /// A system that cannot be read counts for nothing beside a single one that can boot: a GPU
-    /// baseboard does not answer while its host is off.
+    /// baseboard does not answer while its host is off. One with a similar id may be another blade.
     async fn bootable(&self, paths: Vec<String>) -> Result<Vec<String>, HardwareError> {
         if paths.len() < 2 {
             return Ok(paths);
         }
         let mut bootable = Vec::new();
         let mut unserved = Vec::new();
-        let mut failure = None;
+        let mut unread = Vec::new();
         for batch in paths.chunks(REQUESTS_AT_ONCE) {
             let systems = join_all(batch.iter().map(|path| self.service.optional(path))).await;
             for (path, system) in batch.iter().zip(systems) {
@@ -109,14 +109,16 @@ impl Machine {
                     Ok(Some(_)) => bootable.push(path.clone()),
                     Ok(None) => unserved.push(path.clone()),
                     Err(error) if error.is_login_rejected() => return Err(error),
-                    Err(error) => drop(failure.get_or_insert(error)),
+                    Err(error) => unread.push((path, error)),
                 }
             }
         }
-        if bootable.len() != 1 {
-            failure.map_or(Ok(()), Err)?;
-            bootable.extend(unserved);
+        let only = Some(&bootable).filter(|it| it.len() == 1).map(|it| it[0].clone());
+        let may_be_peer = |path: &str| only.as_ref().is_none_or(|only| are_alike(only, path));
+        if let Some((_, error)) = unread.into_iter().find(|it| may_be_peer(it.0)) {
+            return Err(error);
         }
+        bootable.extend(unserved.into_iter().filter(|it| may_be_peer(it)));
         Ok(if bootable.is_empty() { paths } else { bootable })
     }
 
@@ -157,6 +159,12 @@ impl Machine {
             (Some(named), _) => Err(request.failed(format!("there is no system {named} as in driver_info.redfish_system_id, only: {listed}"), false)),
         }
     }
+}
+
+/// Whether two paths may belong to one series, as `Node9` and `Node10` do, or two UUIDs.
+fn are_alike(one: &str, other: &str) -> bool {
+    let letters = |path: &str| path.replace(|letter: char| letter.is_ascii_digit(), "");
+    one.len() == other.len() || letters(one) == letters(other)
 }
 
 pub(super) fn identity(system: &Resource) -> SystemInfo {

@@ -282,3 +282,12 @@ async fn unreadable_system_does_not_hide_the_only_bootable_one() {
     server.fail("GET /redfish/v1/Systems/1", 503, "");
     assert!(server.machine().chosen_system().await.unwrap_err().is_retryable());
 }
+
+#[tokio::test]
+async fn busy_blade_is_not_taken_for_a_baseboard() {
+    let server = Server::start();
+    let members = [SYSTEM, "/redfish/v1/Systems/20"].map(|path| json!({"@odata.id": path}));
+    server.bend("/redfish/v1/Systems", "/Members", json!(members));
+    server.fail("GET /redfish/v1/Systems/20", 503, "");
+    assert!(server.machine().power_off(&unclaimed).await.unwrap_err().is_retryable());
+}
