@@ -172,7 +172,7 @@ fn forms(profile: &Profile, minimal: Value, full: Value) -> Vec<Value> {
     forms
 }
 
-/// Sends forms of `Boot` until the BMC accepts one. If it accepts none, the first decides.
+/// Sends forms of `Boot` until the BMC accepts one. The error is that of the first.
 pub(super) async fn patch_first(
     service: &Service,
     place: &Resource,
@@ -183,13 +183,15 @@ pub(super) async fn patch_first(
     for boot in forms {
         let body = json!({"Boot": boot});
         let answer = service.patch(place, &body, entitled).await?;
-        if !answer.is_bad_request() {
-            return answer.accepted().map(drop);
+        if service.has_patched(place, &body, &answer).await {
+            return Ok(());
         }
-        refused.get_or_insert((body, answer));
+        if !answer.is_bad_request() {
+            return Err(answer.refusal());
+        }
+        refused.get_or_insert(answer);
     }
-    let Some((body, answer)) = refused else { return Ok(()) };
-    service.confirm(place, &body, answer).await
+    refused.map_or(Ok(()), |answer| Err(answer.refusal()))
 }
 
 /// The override target for a source, and the durations to try.

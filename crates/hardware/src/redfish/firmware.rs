@@ -83,10 +83,12 @@ pub(super) async fn set_secure_boot(
     let body = json!({"SecureBootEnable": enabled});
     let answer = service.patch(&secure_boot, &body, entitled).await?;
     // The pending job may be that of an earlier request. Callers read the result after a start.
-    if answer.mentions(&PENDING_JOB_MESSAGES) {
+    if answer.mentions(&PENDING_JOB_MESSAGES)
+        || service.has_patched(&secure_boot, &body, &answer).await
+    {
         return Ok(());
     }
-    service.confirm(&secure_boot, &body, answer).await
+    Err(answer.refusal())
 }
 
 pub(super) async fn reset_bios(

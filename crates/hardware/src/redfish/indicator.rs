@@ -30,8 +30,10 @@ pub(super) async fn set(
     };
     let body = order(&owner, indicator)?;
     let answer = service.patch(&owner, &body, entitled).await?;
-    let request = answer.request.clone();
-    service.confirm(&owner, &body, answer).await?;
+    if !service.has_patched(&owner, &body, &answer).await {
+        return Err(answer.refusal());
+    }
+    let request = answer.request;
     let look = || async {
         let shown = is_seen(&service.get(&owner.path).await?)?;
         Ok((shown == Some(indicator != Indicator::Off)).then_some(()))

@@ -237,18 +237,17 @@ impl Service {
         refused.ok_or_else(|| resource.request.failed("no form of ETag was tried", false))
     }
 
-    /// Checks the response to a PATCH. One that is refused has still worked if the resource now
-    /// has the values of `body`: some BMCs refuse a change that they make, or do not need to make.
-    pub(super) async fn confirm(
+    /// Whether a PATCH has worked. One that is refused has, if the resource now has the values of
+    /// `body`: some BMCs refuse a change that they make, or do not need to make.
+    pub(super) async fn has_patched(
         &self,
         resource: &Resource,
         body: &Value,
-        answer: Answer,
-    ) -> Result<(), HardwareError> {
-        let is_done = answer.status.is_success()
-            || (answer.is_bad_request()
-                && self.get(&resource.path).await.is_ok_and(|now| now.has_values(body)));
-        if is_done { Ok(()) } else { Err(answer.refusal()) }
+        answer: &Answer,
+    ) -> bool {
+        answer.status.is_success()
+            || ([400, 409, 500].contains(&answer.status.as_u16())
+                && self.get(&resource.path).await.is_ok_and(|now| now.has_values(body)))
     }
 
     /// Sends an authenticated request, and retries once if the session has expired.

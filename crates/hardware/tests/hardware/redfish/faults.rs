@@ -335,15 +335,16 @@ async fn reads_task_at_own_address_whatever_host_it_names() {
 
 #[tokio::test]
 async fn refused_override_counts_only_if_the_bmc_shows_it() {
-    for (shown, is_done) in [("Hdd", true), ("Pxe", false)] {
+    for (status, shown, is_done) in [(400, "Hdd", true), (500, "Hdd", true), (400, "Pxe", false)] {
         let server = Server::start();
         server.bend(SYSTEM, "/Boot/BootSourceOverrideTarget", json!(shown));
         server.bend(SYSTEM, "/Boot/BootSourceOverrideEnabled", json!("Continuous"));
         for _ in 0..4 {
-            server.fail("PATCH", 400, &refusal("no property was changed"));
+            server.fail("PATCH", status, &refusal("no property was changed"));
         }
         let result = server.machine().set_boot_device(BootDevice::Disk, &unclaimed).await;
         assert_eq!(result.is_ok(), is_done, "{result:?}");
+        assert_eq!(server.orders().len() == 1, is_done, "a fallback would undo it");
     }
 }
 
