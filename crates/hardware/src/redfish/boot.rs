@@ -13,6 +13,8 @@ pub(super) struct Source {
     medium: Medium,
     /// Persistent rather than one-time.
     pub(super) lasting: bool,
+    /// Whether the node names its profile, whose choice of a target then stands.
+    pub(super) follows_profile: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,10 +29,10 @@ impl From<BootDevice> for Source {
     fn from(device: BootDevice) -> Self {
         match device {
             BootDevice::Ramdisk => Self::cd(false),
-            BootDevice::Disk => Self { medium: Medium::Disk, lasting: true },
-            BootDevice::Setup => Self { medium: Medium::Setup, lasting: false },
+            BootDevice::Disk => Self { medium: Medium::Disk, ..Self::cd(true) },
+            BootDevice::Setup => Self { medium: Medium::Setup, ..Self::cd(false) },
             BootDevice::Network { protocol, lasting } => {
-                Self { medium: Medium::Network(protocol), lasting }
+                Self { medium: Medium::Network(protocol), ..Self::cd(lasting) }
             }
         }
     }
@@ -39,7 +41,7 @@ impl From<BootDevice> for Source {
 impl Source {
     /// The virtual CD.
     pub(super) const fn cd(lasting: bool) -> Self {
-        Self { medium: Medium::Cd, lasting }
+        Self { medium: Medium::Cd, lasting, follows_profile: false }
     }
 
     /// The override durations, in order of preference. A BMC without `Continuous` boots the device
@@ -203,7 +205,7 @@ pub(super) fn choose(
     // The standard has no such target, so a BMC that lists it has added it for its virtual drive.
     let listed = system.texts(&format!("{TARGET}@Redfish.AllowableValues"))?.unwrap_or_default();
     let target = match source.medium {
-        Medium::Cd if listed.contains(&"UsbCd") => "UsbCd",
+        Medium::Cd if listed.contains(&"UsbCd") && !source.follows_profile => "UsbCd",
         _ => allowed(system, "BootSourceOverrideTarget", source.targets(profile))?,
     };
     let best = allowed(system, "BootSourceOverrideEnabled", source.durations())?;

@@ -254,13 +254,19 @@ impl Machine {
             {
                 return boot::clear_override(service, &system, entitled).await;
             }
-            Next::Iso { lasting, .. } => Source::cd(lasting),
+            Next::Iso { lasting, .. } => self.cd(lasting),
             Next::InstalledSystem => BootDevice::Disk.into(),
             Next::Device(device) => device.into(),
         };
         source.lasting &=
             !matches!(next, Next::InstalledSystem) || self.forced_persistence != Some(false);
         boot::set_override(service, &system, profile, source, entitled).await
+    }
+
+    fn cd(&self, lasting: bool) -> Source {
+        let mut source = Source::cd(lasting);
+        source.follows_profile = self.profile.is_some();
+        source
     }
 
     /// See [`crate::Bmc::renew_boot_iso`].
@@ -284,7 +290,7 @@ impl Machine {
         {
             return Ok(());
         }
-        boot::set_override(&self.service, &system, profile, Source::cd(true), entitled).await
+        boot::set_override(&self.service, &system, profile, self.cd(true), entitled).await
     }
 
     async fn attach(

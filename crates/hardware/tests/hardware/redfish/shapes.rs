@@ -291,3 +291,12 @@ async fn busy_blade_is_not_taken_for_a_baseboard() {
     server.fail("GET /redfish/v1/Systems/20", 503, "");
     assert!(server.machine().power_off(&unclaimed).await.unwrap_err().is_retryable());
 }
+
+#[tokio::test]
+async fn named_profile_chooses_between_cd_and_usb_cd() {
+    let server = Server::start();
+    server.take(Shape::Supermicro);
+    let machine = server.machine_with(&Redfish::default(), json!({"bmc_profile": "openbmc"}));
+    machine.set_boot_iso(ISO, None, false, &unclaimed).await.unwrap();
+    assert_eq!(server.shows(SYSTEM, "/Boot/BootSourceOverrideTarget"), "Cd");
+}
