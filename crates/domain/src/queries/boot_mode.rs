@@ -24,7 +24,7 @@ pub enum Purpose<'a> {
     System(Option<BootMode>),
     /// Work on a machine without a system, such as a cleaning.
     Work,
-    /// A power request with a boot device, which changes no mode.
+    /// A power request for a machine that may have a system, which changes no mode.
     Request,
 }
 

@@ -1,7 +1,7 @@
 //! The device or media from which a machine boots.
 
 use bessemer_domain::model::node::{
-    BootInterface, BootOnce, DeployInterface, Deployment, Node, ProvisionState,
+    BootInterface, BootOnce, BootRequest, DeployInterface, Deployment, Node, ProvisionState,
 };
 use bessemer_domain::model::url_secrets::UrlSecrets;
 use bessemer_domain::queries::boot_mode::{self, Purpose};
@@ -60,8 +60,8 @@ pub(crate) async fn renew_boot_source(
         .deployment
         .as_deref()
         .filter(|it| runs_instance && it.spec.deploy_interface == DeployInterface::Ramdisk);
-    if deployment.is_some() || bmc.may_start_agent() {
-        keep_boot_mode(bmc).await?;
+    if deployment.is_some() {
+        set_boot_mode(bmc).await?;
     }
     match deployment
         .filter(|_| !node.spec.is_fake())
@@ -74,14 +74,23 @@ pub(crate) async fn renew_boot_source(
     }
 }
 
-/// Has the next override use the machine's mode, on a BMC that is known to show another.
-pub(crate) async fn keep_boot_mode(bmc: &Bmc<'_>) -> Result<(), BmcError> {
-    let seen = bmc.seen_boot().filter(|it| it.shown.is_some_and(|shown| shown != it.mode));
-    let Some(node) = bmc.node().filter(|_| seen.is_some()) else { return Ok(()) };
+/// Gives the override of a power request its mode. The BMC is read only if it may have another.
+pub(crate) async fn set_boot_mode(bmc: &Bmc<'_>) -> Result<(), BmcError> {
+    let Some(node) = bmc.node() else { return Ok(()) };
+    let seen = bmc.seen_boot();
+    let is_named = node.provision.state != ProvisionState::Enroll
+        && !bmc.has_system()
+        && BootRequest::of(&node.spec).is_ok_and(|it| it.mode.is_some());
+    if !is_named && seen.is_none_or(|it| it.shown.is_none_or(|shown| shown == it.mode)) {
+        return Ok(());
+    }
     let modes = bmc.boot_modes().await?;
-    let shown = modes.shown.map(boot_mode_from_hardware);
-    match boot_mode::choose(&node, seen, shown, Purpose::Request) {
-        Ok(Some(mode)) if !modes.lacking.contains(&boot_mode_to_hardware(mode)) => {
+    let Some(shown) = modes.shown.map(boot_mode_from_hardware) else { return Ok(()) };
+    let purpose = if is_named { Purpose::Work } else { Purpose::Request };
+    match boot_mode::choose(&node, seen, Some(shown), purpose) {
+        Ok(Some(mode))
+            if mode != shown && !modes.lacking.contains(&boot_mode_to_hardware(mode)) =>
+        {
             bmc.set_boot_mode(mode).await
         }
         Ok(_) | Err(_) => Ok(()),

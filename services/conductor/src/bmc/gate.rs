@@ -281,6 +281,14 @@ impl Bmc<'_> {
         self.machine.boot_modes().await
     }
 
+    pub(super) fn has_system(&self) -> bool {
+        self.cluster.replica.look(|state| {
+            state
+                .node(self.node)
+                .is_some_and(|it| it.deployment.is_some() || state.system(it).is_some())
+        })
+    }
+
     pub(super) fn seen_boot(&self) -> Option<SeenBoot> {
         self.cluster.replica.look(|state| state.seen_boot(self.node))
     }

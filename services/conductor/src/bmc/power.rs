@@ -15,7 +15,7 @@ use super::gate::Gate;
 use super::identity::BmcError;
 use super::stop;
 use crate::agent::sessions::Agents;
-use crate::bmc::boot_source::{keep_boot_mode, once, renew_boot_source};
+use crate::bmc::boot_source::{once, renew_boot_source, set_boot_mode};
 use crate::cluster::epoch::Epoch;
 use crate::logs::Logs;
 use crate::retry;
@@ -235,7 +235,7 @@ async fn change_power(
             },
             other => other,
         };
-        keep_boot_mode(&bmc).await?;
+        set_boot_mode(&bmc).await?;
         bmc.set_boot_device(device).await?;
     } else if matches!(target, PowerTarget::Reboot | PowerTarget::SoftReboot)
         || (target == PowerTarget::On

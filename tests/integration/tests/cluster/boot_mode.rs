@@ -78,7 +78,11 @@ async fn secure_boot_of_a_deployment_ends_with_it() {
 async fn every_boot_has_the_named_mode() {
     let site = available("--property capabilities=boot_mode:uefi").await;
     let deploy = deploy(&placed(&site.cluster));
-    let work = ["node inspect n --wait", "node clean n --clean-step erase_devices_metadata --wait"];
+    let work = [
+        "node power on n --boot-device network --wait",
+        "node inspect n --wait",
+        "node clean n --clean-step erase_devices_metadata --wait",
+    ];
     site.succeeds("node manage n --wait").await;
     for command in work.into_iter().chain([format!("{deploy} --provide").as_str()]) {
         // Some BMCs show this whenever no override is set.
