@@ -74,7 +74,7 @@ impl fmt::Display for Step {
             Self::Raid(work) => {
                 let kind = if work.is_software { "software RAID" } else { "RAID volumes" };
                 write!(f, "DELETE ITS {}", kind.to_uppercase())?;
-                f.write_str(if work.creates { ", and create those of the manifest" } else { "" })
+                f.write_str(if work.levels.is_empty() { "" } else { ", and build spec.raid" })
             }
             Self::ShutDown => f.write_str("switch it off"),
             Self::Provide => f.write_str("clean and offer it"),
@@ -290,7 +290,7 @@ pub(super) fn what(spec: &DeploymentSpec) -> String {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_proto::v1::{Deployment, NodeStatus};
+    use bessemer_proto::v1::{Deployment, NodeStatus, RaidArray};
     use prost_types::Struct;
 
     use super::*;
@@ -373,7 +373,8 @@ mod tests {
 
     #[test]
     fn builds_raid_once_and_only_on_a_free_machine() {
-        let work = RaidWork { digest: "a".to_owned(), is_software: true, creates: true };
+        let work =
+            RaidWork { digest: "a".to_owned(), is_software: true, levels: vec!["1".to_owned()] };
         let machine = Machine { raid: Some(work.clone()), deployment: None, ..machine() };
         let of = |node: &Node| steps(&machine, Some(node), &machine.ports, &Verdict::None).unwrap();
         let mut available = node("available", "");
@@ -384,8 +385,11 @@ mod tests {
         available.spec.as_mut().unwrap().extra =
             raid::record(&work, &available).spec.unwrap().extra;
         assert_eq!(of(&available), all, "its arrays were deleted");
-        available.status.as_mut().unwrap().raid.push(Default::default());
-        assert_eq!(of(&available), []);
+        for (level, is_built) in [("0", false), ("1", true)] {
+            let array = RaidArray { raid_level: level.to_owned(), ..RaidArray::default() };
+            available.status.as_mut().unwrap().raid = vec![array];
+            assert_eq!(of(&available).is_empty(), is_built, "{level}");
+        }
     }
 
     #[test]

@@ -8,19 +8,22 @@ use prost_types::{FieldMask, Struct};
 
 use crate::files::manifests::{Machine, RaidWork, Usage};
 
-const BUILT_KEY: &str = "manifest_raid";
-
 /// The work, unless the node has that RAID.
 pub(super) fn pending<'a>(machine: &'a Machine, node: &Node) -> Option<&'a RaidWork> {
     let work = machine.raid.as_ref().filter(|_| machine.usage == Usage::Free)?;
-    let built = node.spec.as_ref().and_then(|it| it.extra.as_ref()?.fields.get(BUILT_KEY));
-    let mut arrays = node.status.iter().flat_map(|it| &it.raid);
-    let has_any = arrays.any(|it| it.controller.is_empty() == work.is_software);
-    let is_built = match work.creates {
-        true => has_any && built == Some(&work.digest.as_str().into()),
-        // Controllers may have volumes that no step has recorded, or that cannot be deleted.
-        false if !work.is_software => built == Some(&work.digest.as_str().into()),
-        false => !has_any,
+    let built = node.spec.as_ref().and_then(|it| it.extra.as_ref()?.fields.get(RaidWork::KEY));
+    let arrays = node.status.iter().flat_map(|it| &it.raid);
+    let own = arrays.filter(|it| it.controller.is_empty() == work.is_software);
+    let levels: Vec<_> = own.map(|it| it.raid_level.clone()).collect();
+    let count = |all: &[String], level: &String| all.iter().filter(|it| *it == level).count();
+    // Protected volumes, and those that cannot be deleted, come on top.
+    let has_all = work.levels.iter().all(|it| count(&levels, it) >= count(&work.levels, it));
+    let is_built = if work.is_software && work.levels.is_empty() {
+        levels.is_empty()
+    } else if built == Some(&work.adopted().into()) {
+        has_all || levels.is_empty()
+    } else {
+        has_all && built == Some(&work.digest.as_str().into())
     };
     (!is_built).then_some(work)
 }
@@ -30,7 +33,7 @@ pub(super) fn cleaning(work: &RaidWork, request: DeployNodeRequest) -> CleanNode
     let steps = [
         ("delete_configuration", true),
         ("erase_devices_metadata", work.is_software),
-        ("create_configuration", work.creates),
+        ("create_configuration", !work.levels.is_empty()),
     ];
     CleanNodeRequest {
         command_id: request.command_id,
@@ -42,11 +45,11 @@ pub(super) fn cleaning(work: &RaidWork, request: DeployNodeRequest) -> CleanNode
 }
 
 pub(super) fn record(work: &RaidWork, node: &Node) -> UpdateNodeRequest {
-    let extra = Struct { fields: [(BUILT_KEY.to_owned(), work.digest.as_str().into())].into() };
+    let extra = Struct { fields: [(RaidWork::KEY.to_owned(), work.digest.as_str().into())].into() };
     UpdateNodeRequest {
         node: node.metadata.as_ref().map(|it| it.id.clone()).unwrap_or_default(),
         spec: Some(NodeSpec { extra: Some(extra), ..NodeSpec::default() }),
-        update_mask: Some(FieldMask { paths: vec![format!("spec.extra.{BUILT_KEY}")] }),
+        update_mask: Some(FieldMask { paths: vec![format!("spec.extra.{}", RaidWork::KEY)] }),
         ..UpdateNodeRequest::default()
     }
 }

@@ -55,8 +55,18 @@ pub(crate) struct RaidWork {
     /// Identifies the request.
     pub(crate) digest: String,
     pub(crate) is_software: bool,
-    /// False if it only deletes.
-    pub(crate) creates: bool,
+    /// The level of each array or volume. Empty if it only deletes.
+    pub(crate) levels: Vec<String>,
+}
+
+impl RaidWork {
+    /// The key of a node's `extra` that has the digest of the request that was built.
+    pub(crate) const KEY: &str = "manifest_raid";
+
+    /// The value for volumes that Metal3 has built, and that the node has therefore not recorded.
+    pub(crate) fn adopted(&self) -> String {
+        format!("{}, adopted", self.digest)
+    }
 }
 
 impl Machine {

@@ -171,13 +171,13 @@ impl RootDeviceHints {
 
 /// The machine that a BareMetalHost describes.
 pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Failure> {
-    if let Some(reason) = skip_annotation(manifest) {
-        return Ok(Machine {
-            name: manifest.name.clone(),
-            usage: Usage::LeftAlone(reason),
-            ..Machine::default()
-        });
+    match skip_annotation(manifest).or_else(|| unmanaged(manifest)).map(Usage::LeftAlone) {
+        Some(usage) => Ok(Machine { name: manifest.name.clone(), usage, ..Machine::default() }),
+        None => managed_host(manifest, secrets),
     }
+}
+
+fn managed_host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Failure> {
     let external = manifest.body.get("spec").and_then(|it| it.get("externallyProvisioned"));
     let is_in_use =
         external.and_then(crate::files::input::boolean) == Some(true) || is_provisioned(manifest);
@@ -216,6 +216,14 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
     node.network_data = network(manifest, secrets, &spec.preprovisioning_network_data_name)?;
     notes.extend(address::configure(manifest, &spec.bmc, &credentials, &mut node)?);
     let raid = spec.raid.map(|it| it.configure(manifest, !own_hints.is_empty(), &mut node));
+    let raid = match raid.transpose() {
+        Err(refusal) if is_in_use => {
+            notes.push(format!("spec.raid is ignored: {}", refusal.message()));
+            None
+        }
+        raid => raid?.flatten(),
+    };
+    raid.iter().filter(|_| is_in_use).for_each(|work| raid::adopt(manifest, work, &mut node));
     let drive = [&spec.user_data, &spec.network_data, &spec.meta_data];
     let drive = config_drive(manifest, secrets, drive)?;
     let deployment = spec.image.map(|image| {
@@ -241,7 +249,7 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
         origin: manifest.origin(),
         verifies_certificate: spec.bmc.disable_certificate_verification == Some(false),
         usage: if is_in_use { Usage::InUse } else { Usage::Free },
-        raid: raid.transpose()?.flatten(),
+        raid,
         notes,
     })
 }
@@ -283,6 +291,12 @@ fn skip_annotation(manifest: &Manifest) -> Option<&'static str> {
     ["detached", "paused"]
         .into_iter()
         .find(|name| annotations.get(format!("baremetalhost.metal3.io/{name}")).is_some())
+}
+
+/// Metal3's state for a host that runs without a known BMC.
+fn unmanaged(manifest: &Manifest) -> Option<&'static str> {
+    let address = manifest.body.get("spec").and_then(|it| it["bmc"]["address"].as_str());
+    (address.is_none_or(str::is_empty) && is_provisioned(manifest)).then_some("unmanaged")
 }
 
 /// Whether the host's status says that something may run on it. A host that is being moved has its

@@ -109,6 +109,11 @@ impl Raid {
             }
             _ => return Ok(None),
         };
+        // Hints choose among the volumes, and are no reason to build them again.
+        let request = json!([is_software, entries]).to_string();
+        let digest = Uuid::new_v5(&Uuid::NAMESPACE_OID, request.as_bytes()).simple().to_string();
+        let levels = entries.iter().filter_map(|it| it["raid_level"].as_str().map(str::to_owned));
+        let work = RaidWork { digest, is_software, levels: levels.collect() };
         let is_marked = entries.iter().any(|it| it.get("is_root_volume") == Some(&true.into()));
         if let Some(first) = entries.first_mut().filter(|_| !has_hints && !is_marked) {
             first.insert("is_root_volume".to_owned(), true.into());
@@ -125,8 +130,18 @@ impl Raid {
             let interface = if is_software { "agent" } else { "redfish" };
             node.interfaces.insert("raid".to_owned(), interface.to_owned());
         }
-        let request = json!([is_software, document]).to_string();
-        let digest = Uuid::new_v5(&Uuid::NAMESPACE_OID, request.as_bytes()).simple().to_string();
-        Ok(Some(RaidWork { digest, is_software, creates }))
+        Ok(Some(work))
+    }
+}
+
+/// Gives the node of a host that is in use the record of the controller volumes that Metal3 has
+/// built. Its software arrays do not outlast the first cleaning here.
+pub(super) fn adopt(manifest: &Manifest, work: &RaidWork, node: &mut NodeSpec) {
+    let volumes = |part: &str, pointer: &str| manifest.body.get(part)?.pointer(pointer);
+    let built = volumes("status", "/provisioning/raid/hardwareRAIDVolumes");
+    if !work.is_software && built.is_some() && built == volumes("spec", "/raid/hardwareRAIDVolumes")
+    {
+        let extra = node.extra.get_or_insert_default();
+        extra.fields.insert(RaidWork::KEY.to_owned(), work.adopted().into());
     }
 }

@@ -269,5 +269,26 @@ fn translates_raid_like_metal3() {
     assert_eq!(of_raid("{softwareRAIDVolumes: null}").unwrap().raid, None);
     let cleared = of_raid("{hardwareRAIDVolumes: []}").unwrap();
     assert_eq!(cleared.spec.interfaces["raid"], "redfish");
-    assert!(cleared.raid.is_some_and(|it| !it.creates && !it.is_software));
+    assert!(cleared.raid.is_some_and(|it| it.levels.is_empty() && !it.is_software));
+}
+
+#[test]
+fn raid_outlasts_new_hints_and_an_adoption() {
+    let raid = "raid: {hardwareRAIDVolumes: [{level: '1'}]}";
+    let spec = format!("bmc: {{address: 'redfish://a'}}, {raid}");
+    let work = host_with(&spec).unwrap().raid.unwrap();
+    let hinted = host_with(&format!("{spec}, rootDeviceHints: {{wwn: w}}")).unwrap();
+    assert_eq!(hinted.raid.as_ref(), Some(&work));
+    let running = format!("{spec}}}\nstatus: {{provisioning: {{state: provisioned, {raid}}}");
+    let extra = shown(&host_with(&running).unwrap().spec)["extra"].clone();
+    assert_eq!(extra, json!({"manifest_raid": work.adopted()}));
+}
+
+#[test]
+fn host_in_use_stops_no_other() {
+    let unmanaged = host_with("}\nstatus: {provisioning: {state: unmanaged}").unwrap();
+    assert_eq!(unmanaged.usage, Usage::LeftAlone("unmanaged"));
+    let spec = "bmc: {address: a}, externallyProvisioned: true, \
+                raid: {hardwareRAIDVolumes: [{level: '1'}]}";
+    assert!(host_with(spec).unwrap().notes[0].starts_with("spec.raid is ignored"));
 }

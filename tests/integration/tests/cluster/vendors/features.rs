@@ -340,10 +340,12 @@ async fn apply_builds_the_raid_of_a_host_once() {
              stringData: {{username: admin, password: secret}}\n---\n\
              kind: BareMetalHost\nmetadata: {{name: n}}\nspec:\n  \
              bmc: {{address: 'redfish-virtualmedia+{address}', credentialsName: bmc}}\n  \
-             automatedCleaningMode: disabled\n  raid: {{hardwareRAIDVolumes: [{volumes}]}}\n"
+             automatedCleaningMode: disabled\n  raid: {{hardwareRAIDVolumes: [{volumes}]}}\n  \
+             bootMACAddress: '{}'\n",
+            crate::redfish_site::mac_address(0),
         );
         fs::write(&file, manifest).unwrap();
-        let apply = format!("apply -f {file}");
+        let apply = format!("apply --timeout 100 -f {file}");
         assert!(lab.site.succeeds(&apply).await.contains("DELETE ITS RAID VOLUMES"));
         assert_eq!(machine.bmc(|bmc| bmc.volumes().len()), expected);
         assert_eq!(lab.site.status("n").await.provision_state, "available");
