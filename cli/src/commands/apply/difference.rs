@@ -244,7 +244,11 @@ fn way(
                 steps.insert(0, Step::Revert);
             }
             // After a failed deployment the disk may be half written, so the machine stays off.
-            if is_rebuilt || state == "active" {
+            // In Metal3, the claim of a host sets `online`, whatever its own manifest says.
+            let is_claimed = machine.namespace.is_some()
+                && machine.deployment.is_none()
+                && !status.allocation_id.is_empty();
+            if (is_rebuilt || state == "active") && !(is_claimed && machine.is_on == Some(false)) {
                 let is_on = is_rebuilt || status.power_state == i32::from(PowerState::On);
                 steps.extend(machine.is_on.filter(|wanted| *wanted != is_on).map(power));
             }
@@ -390,6 +394,17 @@ mod tests {
             available.status.as_mut().unwrap().raid = vec![array];
             assert_eq!(of(&available).is_empty(), is_built, "{level}");
         }
+    }
+
+    #[test]
+    fn offline_host_stays_on_while_a_claim_has_it() {
+        let namespace = Some(String::new());
+        let machine = Machine { namespace, deployment: None, is_on: Some(false), ..machine() };
+        let of = |node: &Node| steps(&machine, Some(node), &machine.ports, &Verdict::None).unwrap();
+        let mut active = node("active", "");
+        assert_eq!(of(&active), [Step::ShutDown]);
+        active.status.as_mut().unwrap().allocation_id = "a".to_owned();
+        assert_eq!(of(&active), []);
     }
 
     #[test]

@@ -5,9 +5,9 @@ use std::time::Duration;
 use bessemer_client::{Error, Goal, Refusal};
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{
-    CreateNodeRequest, CreatePortRequest, DeployNodeRequest, DeploymentSpec, GetNodeRequest, Node,
-    NodeOrder, NodeSpec, NodeVerbRequest, PortSpec, PowerState, PowerTarget, SetNodePowerRequest,
-    UpdateNodeRequest,
+    CreateNodeRequest, CreatePortRequest, DeployNodeRequest, DeploymentSpec, GetNodeRequest,
+    GetOperationRequest, Node, NodeOrder, NodeSpec, NodeVerbRequest, PortSpec, PowerState,
+    PowerTarget, SetNodePowerRequest, UpdateNodeRequest,
 };
 use prost_types::FieldMask;
 use tonic::Code;
@@ -105,9 +105,10 @@ impl Reconciler<'_> {
             {
                 warnings.extend(node.status.iter().flat_map(|it| it.order_warnings.clone()));
             }
+            let operation = operation_id(&node);
             let ended = follow(self.session, node, &goal, self.timeout, poll_interval(count), show);
             let node = match ended.await {
-                Err(_) if step == Step::ShutDown => {
+                Err(_) if step == Step::ShutDown && !self.is_replaced(operation).await => {
                     *last = Some(step);
                     continue;
                 }
@@ -120,6 +121,16 @@ impl Reconciler<'_> {
             occupant.get_or_insert_default().follow(&step, Occupant::of(&node));
             *last = Some(step);
         }
+    }
+
+    /// Whether another caller's order has replaced or followed this operation. A cluster without
+    /// operations cannot tell.
+    async fn is_replaced(&self, id: Option<String>) -> bool {
+        let Some(id) = id else { return false };
+        let mut request = GetOperationRequest::default();
+        request.operation = id;
+        let operation = self.session.client.get_operation(request).await;
+        operation.ok().is_none_or(|it| it.has_successor || it.state == "superseded")
     }
 
     /// Records the origin of manifest objects that need no other change.
@@ -270,6 +281,10 @@ impl Reconciler<'_> {
             }
         })
     }
+}
+
+fn operation_id(node: &Node) -> Option<String> {
+    Some(node.status.as_ref()?.operation.as_ref()?.id.clone())
 }
 
 /// A shutdown that ends within the `timeout` of a step.

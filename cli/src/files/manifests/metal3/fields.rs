@@ -78,7 +78,10 @@ pub(super) const FIELDS: &[Field] = &[
         "`redfish_verify_ca`. `false` turns verification back on, and keeps a pin or a CA file",
     ),
     used("bootMACAddress", "a port. A host that boots by iPXE needs one"),
-    used("bootMode", "`properties.capabilities`, which keeps its other entries. Absent: no mode"),
+    used(
+        "bootMode",
+        "`properties.capabilities`, which keeps its other entries. Absent: no mode, not UEFI",
+    ),
     ignored("consumerRef", "only `status` or `externallyProvisioned` marks a host as in use"),
     refused(
         "customDeploy",
@@ -103,11 +106,16 @@ pub(super) const FIELDS: &[Field] = &[
     used(
         "online",
         "the power of a deployed host. `false` asks its system to shut down, and cuts the power \
-         after three minutes",
+         after three minutes, unless a `Metal3Machine` has the host. Unlike in Metal3, it does not \
+         hold back `image`",
     ),
     used("preprovisioningNetworkDataName", "`network_data`"),
     used("raid", "`target_raid_config`, which a cleaning builds while the host is free"),
-    used("rootDeviceHints", "the root device hints. Absent: the smallest disk, not `/dev/sda`"),
+    used(
+        "rootDeviceHints",
+        "the root device hints. Absent: the node keeps its `properties.root_device`; without that, \
+         the smallest disk and not `/dev/sda`",
+    ),
     ignored("taints", "Metal3 ignores it too"),
     used("userData", "the config drive"),
 ];
