@@ -233,8 +233,19 @@ async fn replay_reports_each_request_on_which_the_simulator_differs() {
     assert_eq!(failures(&report), [""; 0], "{report:#}");
     let refused = archive.requests.iter().enumerate().filter(|it| it.1["status"] == 400);
     let line = "PATCH /redfish/v1/Systems/1: the BMC responded with 400, the simulator with 204";
-    let expected: Vec<_> = refused.map(|it| format!("request {}, {line}", it.0 + 1)).collect();
-    assert!(!expected.is_empty());
+    let refused: Vec<_> = refused.map(|it| it.0 + 1).collect();
+    // Each refused override is read back, and only the simulator has applied it.
+    let read_back = [
+        "/Boot/BootSourceOverrideTarget is \"None\" in the BMC, \"Cd\" in the simulator; \
+         /Boot/BootSourceOverrideEnabled is \"Disabled\" in the BMC, \"Once\" in the simulator",
+        "/Boot/BootSourceOverrideTarget is \"Cd\" in the BMC, \"None\" in the simulator",
+    ];
+    assert_eq!(refused.len(), read_back.len());
+    let pairs = refused.iter().zip(read_back).map(|(number, values)| {
+        let read = format!("request {}, GET /redfish/v1/Systems/1: {values}", number + 1);
+        [format!("request {number}, {line}"), read]
+    });
+    let expected: Vec<_> = pairs.flatten().collect();
     assert_eq!(archive.differences(), expected);
 }
 
