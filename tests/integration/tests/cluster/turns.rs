@@ -17,6 +17,8 @@ async fn queues_deployments_and_completes_all() {
     for name in names {
         nodes.push(cluster.available_node(name, IMAGE_BYTES).await.unwrap());
     }
+    // The first deployment keeps its slot until the places have been seen.
+    cluster.caches[0].process.pause().unwrap();
     for name in names {
         cluster.deploy(name, deployment(&cluster)).await.unwrap();
     }
@@ -28,6 +30,7 @@ async fn queues_deployments_and_completes_all() {
     })
     .await
     .unwrap();
+    cluster.caches[0].process.resume().unwrap();
     for (name, node) in names.iter().zip(&nodes) {
         cluster.until_state(name, "active").await.unwrap();
         assert_holds_image(&cluster, node);
