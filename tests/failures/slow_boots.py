@@ -99,9 +99,12 @@ def stalled_early_boot_shows_cause(lab: Lab) -> None:
     server.deploy_options = lab.image_options(content) | {"image": f"{serve(lab, respond)}/os.raw"}
     begin_boot(server)
     lab.wait_until(lambda: len(server.bmc_starts) > 1, "the second try")
+    # The cause arrives with the conductor's next heartbeat.
+    lab.wait_until(lambda: "likely cause" in json.dumps(server.status()), "a cause")
     status = server.status()
     lab.attempt("node", "abort", server.name)
-    check("likely cause" in json.dumps(status), f"the node shows no cause during the second try: {status}")
+    is_second_try = len(server.bmc_starts) == 2 and "boot 2" not in json.dumps(status)
+    check(is_second_try, f"the node shows no cause during the second try: {status}")
 
 
 CASES = [
