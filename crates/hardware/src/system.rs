@@ -34,7 +34,7 @@ pub struct BootStatus {
     pub stage: Option<String>,
 }
 
-/// What a BMC says about boot modes.
+/// A BMC's report of its boot modes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct BootModes {

@@ -45,7 +45,7 @@ pub(crate) struct Machine {
     pub(crate) origin: String,
     /// The RAID that a cleaning builds while the machine is free.
     pub(crate) raid: Option<RaidWork>,
-    /// What the manifest has, and `apply` ignores.
+    /// Notes on the manifest's fields that `apply` ignores.
     pub(crate) notes: Vec<String>,
 }
 

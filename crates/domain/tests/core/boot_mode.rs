@@ -1,4 +1,4 @@
-//! What is recorded about a BMC, and the mode of each boot.
+//! The recorded facts about a BMC, and the mode of each boot.
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;

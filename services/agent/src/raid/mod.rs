@@ -103,7 +103,7 @@ pub(crate) fn create(
     Ok(RaidReport { arrays: arrays() })
 }
 
-/// What an array keeps in its superblocks, also when an erasure creates it again.
+/// The values that an array keeps in its superblocks, also when an erasure creates it again.
 #[derive(Clone, Serialize, Deserialize)]
 struct Identity {
     number: u32,

@@ -20,7 +20,7 @@ pub(super) struct Field {
     /// The path below `spec`, and for the address the part after a space.
     pub(super) name: &'static str,
     pub(super) fate: Fate,
-    /// What it becomes, or else the way out.
+    /// The setting that the field becomes, or else the way out.
     pub(super) text: &'static str,
 }
 

@@ -1,4 +1,4 @@
-//! What the agent records in a software array that it creates.
+//! The label that the agent stores in a software array that it creates.
 //!
 //! A superblock has no free field, and its name is the user's `volume_name`. So the label is the
 //! second half of the array's UUID. It stays with the disks, whatever happens to the node's
