@@ -71,7 +71,7 @@ suite fuzz full-6 nothing "the parsers of untrusted bytes, a minute each" script
 # BMCs. Needs $BESSEMER_BMC_TREES.
 suite vendors full-7 nothing "every BMC operation on recordings of real BMCs" "scripts/rust-tests vendors -E 'not test(qualify)'"
 suite qualify-bmcs full-7 nothing "\`qualify\`: the levels read and boot on recordings of real BMCs" "scripts/rust-tests vendors qualify"
-suite qualify full-7 programs "\`qualify\`: consent, failures, interrupts, and the first guide" "tests/qualify/run consent failures interrupts guide"
+suite qualify full-7 programs "\`qualify\`: consent, failures, interrupts, and the first guide" "tests/qualify/run consent failures odd-bmc timeout old-mirror interrupts guide"
 suite qualify-vm full-7 programs "virtual machines: all levels of \`qualify\`" "tests/qualify/run secure-boot bios-by-network proxy-and-console large-sectors"
 suite bmc-requests full-7 programs "the Redfish requests of a deployment, beside a real Ironic" tests/ironic/run-bmc-requests
 
@@ -103,6 +103,7 @@ suite nova-vifs full-12 programs "Nova's Ironic driver with a Neutron port, on O
 
 # Running a site.
 suite site-growth full-13 programs "hosts with systemd: growth, maintenance and faults of a site" "tests/site/run guide alerts day-two maintenance faults"
+suite segmented full-13 programs "three hosts on separate networks: BMC addresses, site settings and a restore drill" tests/segmented/run
 
 # Recovering a site.
 suite site-recovery full-14 programs "hosts with systemd: loss, upgrade and restore of a site" "tests/site/run loss upgrade disaster returning-hosts"

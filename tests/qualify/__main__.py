@@ -10,6 +10,9 @@ from .server import Bench
 SCENARIOS = [
     simulated.consent,
     simulated.failures,
+    simulated.odd_bmc,
+    simulated.timeout,
+    simulated.old_mirror,
     simulated.interrupts,
     guide.guide,
     virtual.secure_boot,

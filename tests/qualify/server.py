@@ -61,10 +61,16 @@ class Result:
 
 
 class WatchedBmc(Bmc["Server"]):
+    # The paths that answer every read with 500.
+    broken: frozenset[str] = frozenset()
+
     def respond(self, method: str, target: str, headers: Message, body: bytes) -> Reply:
         is_change = method != "GET" and not target.startswith(SESSIONS)
         reply = self.system.on_event(f"{method} {target} {body.decode()}") if is_change else None
         return reply or super().respond(method, target, headers, body)
+
+    def _read(self, path: str) -> Reply:
+        return Reply(500) if path in self.broken else super()._read(path)
 
     def session_count(self) -> int:
         return len(self._tokens)

@@ -6,6 +6,7 @@ import json
 import re
 import shutil
 import signal
+import struct
 import tempfile
 import threading
 import time
@@ -18,12 +19,13 @@ from testbed import web
 from testbed.checks import check, check_contains
 from testbed.cluster import BIN
 from testbed.processes import Process, kill, run
-from testbed.redfish import SYSTEM, Reply
+from testbed.redfish import SYSTEM, Reply, collection, link
 
 from .server import BOOT, DEPLOY, ERASE, MAC, MEDIUM_PASSWORD, MIB, SPARE, UUID, Bench, Server
 
 OWN_MEDIUM = f"http://owner:{MEDIUM_PASSWORD}@images.example/tools.iso"
 HOSTS = (f"127.9.0.{it}" for it in itertools.count(100))
+MIRROR_SUPERBLOCK = MIB + 4096
 
 
 class Simulated(Server):
@@ -50,8 +52,10 @@ class Simulated(Server):
         self.boots.append(target)
         # The services are gone after an interrupt.
         with suppress(OSError, HTTPException):
-            if target == "Cd" and self.has_network and self.host in (url := self.media["CD"] or ""):
-                self._start_agent(web.request("GET", url).body)
+            if target == "Cd" and self.host in (url := self.media["CD"] or ""):
+                iso = web.request("GET", url).body
+                if self.has_network:
+                    self._start_agent(iso)
         if target == "Hdd" and not self.is_spare_untouched():
             threading.Thread(target=self._run_test_system, daemon=True).start()
 
@@ -165,6 +169,89 @@ def failures(bench: Bench) -> None:
     server.bmc.requests.clear()
     server.qualify(ERASE).expect("probe", saying="401")
     check(sum(it.status == 401 for it in server.bmc.requests) <= 2, "the wrong password was repeated")
+
+
+def odd_bmc(bench: Bench) -> None:
+    """Storage that answers 500 delays no level, and a log entry's vendor property is not archived."""
+    server = Simulated(bench)
+    before = server.state()
+    storage, logs = f"{SYSTEM}/Storage", f"{SYSTEM}/LogServices"
+    entry = link(f"{logs}/1/Entries/1") | {"Id": "1", "Created": "2026-11-27T20:45:40Z", "Severity": "OK"}
+    entry |= {"EntryType": "Oem", "Message": "Login succeeded.", "Oem": {"Supermicro": {"User": "marker(ADMIN)"}}}
+    server.bmc.extra |= {
+        SYSTEM: {"Storage": link(storage), "LogServices": link(logs)},
+        logs: collection(f"{logs}/1"),
+        f"{logs}/1": {"Entries": link(f"{logs}/1/Entries")},
+        f"{logs}/1/Entries": {"Members": [entry]},
+    }
+    server.bmc.broken = frozenset([storage])
+    start = time.monotonic()
+    read = server.qualify().expect(saying=BOOT)
+    # A conductor retries a transient error for five minutes.
+    check(time.monotonic() - start < 150, f"the level `read` waited for Storage:\n{read.errors}")
+    check_contains(read.files["tree-before.json"], entry["Created"], "the recording")
+    check(any(it.status == 500 for it in server.bmc.requests), "Storage was not read")
+    for result in read, server.qualify(DEPLOY).expect(saying=f"--erase {SPARE}"):
+        check(not (found := [name for name, it in result.files.items() if "marker" in it]), f"{found} name the user")
+    server.expect_state(before)
+
+
+def timeout(bench: Bench) -> None:
+    """`--timeout` ends the wait for a machine without a network, whose likely cause is shown meanwhile."""
+    server = Simulated(bench)
+    server.has_network = False
+    before = server.state()
+    result = server.qualify(f"{BOOT} --timeout 60s").expect("agent boot")
+    checks = json.loads(result.files["report.json"])["checks"]
+    seconds = next(it["seconds"] for it in checks if it["check"] == "agent boot")
+    check(60 <= seconds < 90, f"the check took {seconds} s")
+    waiting = result.errors.partition("checking: agent boot")[2].partition("restor")[0]
+    check_contains(waiting, "the ramdisk was loaded, but nothing has called from it", "the progress")
+    check(server.boots == ["Cd", "Pxe"], f"it has booted {server.boots}")
+    server.expect_state(before)
+
+
+def old_mirror(bench: Bench) -> None:
+    """A software mirror is overwritten by the printed command, and only if that names both members."""
+    server = Simulated(bench)
+    others, twin = server.disks, server.dir / "disk-twin"
+    server.disks = members = {SPARE: others.pop(SPARE), "TWIN4712": twin}
+    twin.with_suffix(".udev").write_text("E:ID_SERIAL_SHORT=TWIN4712\n")
+    for number, path in enumerate(members.values()):
+        with path.open("wb") as disk:
+            disk.truncate(320 * MIB)
+            disk.seek(MIRROR_SUPERBLOCK)
+            disk.write(_mirror_superblock(number))
+        run("sfdisk", "--quiet", path, stdin="label: gpt\n,\n")
+
+    def intact() -> list[bool]:
+        return [_mirror_superblock(number) in it.read_bytes() for number, it in enumerate(members.values())]
+
+    command = server.qualify(BOOT).expect(saying=f"--overwrite {SPARE} --overwrite TWIN4712").next_command()
+    # The consent does not extend to disks outside the array.
+    server.disks = members | others
+    before = server.state()
+    server.qualify(DEPLOY).expect("disk protection", saying="TWIN4712")
+    check(intact() == [True, True], "a member was written without consent for the other")
+    server.expect_state(before)
+
+    server.run(command).expect()
+    check(intact() == [False, False], f"the members that keep their metadata: {intact()}")
+    server.expect_state(before | {"TWIN4712": server.state()["TWIN4712"]})
+
+
+def _mirror_superblock(member: int) -> bytes:
+    """Returns mdadm's metadata 1.2 for one of the two members of a RAID 1."""
+    block = bytearray(260)
+    # The magic number, version, array id, name, level, size and number of members.
+    struct.pack_into("<II8x16s32s8xI4xQ4xI", block, 0, 0xA92B4EFC, 1, b"0123456789abcdef", b"old-host:0", 1, 65536, 2)
+    # The data's offset and size, the superblock's offset, and the member's number.
+    struct.pack_into("<QQQ8xI", block, 128, 2048, 65536, 8, member)
+    # The number of roles, and each member's.
+    struct.pack_into("<I32xHH", block, 220, 2, 0, 1)
+    total = sum(struct.unpack("<65I", block))
+    struct.pack_into("<I", block, 216, (total + (total >> 32)) & 0xFFFFFFFF)
+    return bytes(block)
 
 
 def interrupts(bench: Bench) -> None:

@@ -1,0 +1,1 @@
+"""A site whose machines, BMCs and outside servers are on separate networks."""
