@@ -18,7 +18,7 @@ use crate::output::{AtomicFile, Format, Table, print};
 const NAME_VARIABLE: &str = "BESSEMER_CONTEXT";
 
 /// Overrides [`DEFAULT_FILE`].
-const FILE_VARIABLE: &str = "BESSEMER_CONTEXTS_FILE";
+pub(crate) const FILE_VARIABLE: &str = "BESSEMER_CONTEXTS_FILE";
 
 /// Relative to the user's configuration directory.
 const DEFAULT_FILE: &str = "bessemer/contexts.toml";
@@ -132,6 +132,12 @@ pub(crate) fn make_current(name: &str, context: Context) -> Result<(), Failure> 
     all.contexts.insert(name.clone(), context);
     all.current = Some(name);
     all.write(&file)
+}
+
+/// Writes a contexts file that has only this context.
+pub(crate) fn write_only(file: &Path, name: &str, context: Context) -> Result<(), Failure> {
+    Contexts { current: Some(name.to_owned()), contexts: [(name.to_owned(), context)].into() }
+        .write(file)
 }
 
 impl Context {

@@ -85,6 +85,8 @@ pub struct Guard {
     authenticates: bool,
     tokens: Option<Arc<Tokens>>,
     provider: Option<Arc<Provider>>,
+    /// At first `provider`, until the site's settings replace it.
+    current_provider: Arc<RwLock<Option<Arc<Provider>>>>,
     limits: Arc<Limits>,
     refused: Refused,
     site: Arc<RwLock<Arc<SiteRules>>>,
@@ -100,6 +102,7 @@ impl Guard {
             authenticates: false,
             tokens: None,
             provider: None,
+            current_provider: Arc::default(),
             limits,
             refused: Refused::default(),
             site: Arc::default(),
@@ -112,7 +115,8 @@ impl Guard {
     #[must_use]
     pub fn holding(tokens: Option<Tokens>, provider: Option<Provider>) -> Self {
         let (tokens, provider) = (tokens.map(Arc::new), provider.map(Arc::new));
-        Self { authenticates: true, tokens, provider, ..Self::open() }
+        let current_provider = Arc::new(RwLock::new(provider.clone()));
+        Self { authenticates: true, tokens, provider, current_provider, ..Self::open() }
     }
 
     /// Sets the rate limits.
@@ -164,7 +168,19 @@ impl Guard {
         self.tokens.as_deref().map(Tokens::list).unwrap_or_default()
     }
 
-    /// The trusted identity provider.
+    /// Replaces the trusted identity provider, also in all clones.
+    pub fn trust(&self, provider: Option<Provider>) {
+        let mut current = self.current_provider.write().unwrap_or_else(PoisonError::into_inner);
+        *current = provider.map(Arc::new);
+    }
+
+    /// The identity provider that is trusted now.
+    #[must_use]
+    pub fn current_provider(&self) -> Option<Arc<Provider>> {
+        self.current_provider.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The identity provider with which the guard was created.
     #[must_use]
     pub fn provider(&self) -> Option<&Provider> {
         self.provider.as_deref()
@@ -234,7 +250,7 @@ impl Guard {
         if let Some(identity) = in_file.or_else(|| site.tokens.get(&hash)?.holder_now()) {
             return Ok(identity);
         }
-        match &self.provider {
+        match self.current_provider() {
             Some(provider) if Provider::is_jwt(token) => provider.identity(token).await,
             _ => Err(TokenError::Unknown),
         }

@@ -16,6 +16,7 @@ pub mod monitor;
 pub mod proxy;
 pub mod server;
 mod shutdown;
+pub mod site_files;
 pub mod telemetry;
 pub mod tls;
 pub mod trace;

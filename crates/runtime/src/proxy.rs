@@ -5,6 +5,8 @@ use std::net::IpAddr;
 use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::{ClientBuilder, NoProxy, Url};
 
+use crate::site_files::SiteFiles;
+
 /// The values of the settings `proxy` and `no_proxy`. The default connects directly.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
@@ -67,6 +69,41 @@ impl Proxy {
             None => client,
         }
     }
+}
+
+/// The proxy of a service: the site's, if that has the setting, and else that of its own file.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct ProxyChoice {
+    own: Proxy,
+    files: SiteFiles,
+}
+
+impl ProxyChoice {
+    /// `files` may have the login for the site's proxy.
+    #[must_use]
+    pub const fn new(own: Proxy, files: SiteFiles) -> Self {
+        Self { own, files }
+    }
+
+    /// `site` has the values of the settings `proxy` and `no_proxy`.
+    #[must_use]
+    pub fn choose(&self, site: Option<(&str, &str)>) -> Proxy {
+        let of_site = site.and_then(|values| {
+            let (url, exceptions) = self.files.proxy(values);
+            // Members refuse invalid values, so only a damaged login gets here.
+            let proxy = Proxy::new(url.as_deref(), &exceptions);
+            proxy.inspect_err(|error| tracing::warn!("the site's proxy {error}")).ok()
+        });
+        of_site.unwrap_or_else(|| self.own.clone())
+    }
+}
+
+/// Whether a request for `url` bypasses a proxy with these exceptions.
+#[must_use]
+pub fn is_excepted(url: &str, exceptions: &[String]) -> bool {
+    let matcher = Matcher::builder().all("http://proxy").no(exceptions.join(",")).build();
+    url.parse().is_ok_and(|url| matcher.intercept(&url).is_none())
 }
 
 fn is_exception(entry: &str) -> bool {

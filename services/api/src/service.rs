@@ -14,8 +14,9 @@ use bessemer_domain::process::lease::Leases;
 use bessemer_ledger::{Ledger, OpenError, RaftServiceServer};
 use bessemer_proto::v1::ConductorCondition;
 use bessemer_runtime::monitor;
-use bessemer_runtime::proxy::Proxy;
+use bessemer_runtime::proxy::{Proxy, ProxyChoice};
 use bessemer_runtime::server::{self, Protocol};
+use bessemer_runtime::site_files::SiteFiles;
 use bessemer_runtime::tls::{InvalidTls, InvalidUrl, Listener, Transport};
 use bessemer_secrets::{InvalidKeyRing, KeyRing};
 use tokio::net::TcpListener;
@@ -177,6 +178,7 @@ impl Parts {
             ("metrics_listen", config.metrics_listen),
         ])?;
         let proxy = Proxy::new(options.proxy.as_deref(), &options.no_proxy)
+            .map(|own| ProxyChoice::new(own, SiteFiles::beside(config.tls.ca_file.as_deref())))
             .map_err(|error| StartError::Config { field: "proxy", reason: error.to_string() })?;
         let rest = config.rest_listen.map(|address| {
             let settings = rest::Settings::try_new(config, address, transport.is_secure(), proxy)?;
@@ -395,6 +397,7 @@ async fn run(
     tasks.spawn(allocations::run(Arc::clone(&api)));
     tasks.spawn(expiry::run(Arc::clone(&api)));
     tasks.spawn(site::follow(Arc::clone(&api)));
+    tasks.spawn(site::follow_provider(Arc::clone(&api)));
     tasks.spawn(site::report_files(Arc::clone(&api)));
     tasks.spawn(images::run(Arc::clone(&api)));
     tasks.spawn(hosts::run(Arc::clone(&api)));

@@ -24,6 +24,7 @@ use crate::request::{Request, Source};
 use crate::resolve;
 use crate::retention::Retention;
 use crate::serve::{BlockLists, Shares};
+use crate::site_sources::SiteSources;
 use crate::slots::Slots;
 use crate::uploads::Uploads;
 
@@ -42,7 +43,7 @@ pub(crate) struct Shared {
     pub(crate) healer: Healer,
     pub(crate) digests: Digests,
     pub(crate) uploads: Uploads,
-    pub(crate) origins: Arc<Origins>,
+    pub(crate) sources: SiteSources,
     pub(crate) replicas: Replicas,
     pub(crate) shares: Shares,
     /// The keys that verify permits. If empty, reads need no permit.
@@ -80,15 +81,19 @@ impl Shared {
             jobs: Jobs::default(),
             slots: Slots::default(),
             tasks: TaskTracker::new(),
+            sources: SiteSources::open(&config, origins),
             config,
             base_url,
             layout,
-            origins: Arc::new(origins),
             replicas,
             shares,
             permit_keys,
             cancelled,
         }))
+    }
+
+    pub(crate) fn origins(&self) -> Arc<Origins> {
+        self.sources.origins()
     }
 
     /// Finds a prepared image, joins a preparation in progress, or starts one at zstd `level`.
@@ -97,7 +102,7 @@ impl Shared {
         mut request: Request,
         level: i32,
     ) -> Result<Joined, PrepareError> {
-        let origins = request.origins(&self.origins)?;
+        let origins = request.origins(&self.origins())?;
         let (key, expected) = resolve::key(self, &mut request, &origins).await?;
         let this = Arc::clone(self);
         // Looking up an entry may write it (name, time of use).

@@ -223,7 +223,7 @@ async fn heal(shared: &Arc<Shared>, id: ManifestDigest, entry: &Entry) -> Result
     let staged = shared.layout.staged(&key, "source");
     let preparation = Arc::new(Preparation {
         shared: Arc::clone(shared),
-        origins: request.origins(&shared.origins)?,
+        origins: request.origins(&shared.origins())?,
         request,
         key,
         expected,

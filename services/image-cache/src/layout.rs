@@ -6,6 +6,7 @@
 //! downloads/KEY.part, KEY.etag         an unfinished download, kept for resumption
 //! uploads/ID                           a source that a caller uploaded, kept for a day at most
 //! uploads/ID.part                      an upload that has not reached its stated size
+//! source-settings                      the site's last settings for sources, as protobuf
 //! staging/                             work in progress, emptied at start
 //! ```
 

@@ -36,6 +36,7 @@ mod resolve;
 mod retention;
 mod serve;
 mod service;
+mod site_sources;
 mod slots;
 mod space;
 mod uploads;

@@ -33,14 +33,15 @@ pub(crate) async fn request(
     if let Some(id) = glance_image(&spec.source) {
         spec.source = format!("glance://{id}");
         let complete = async {
-            let glance = shared.origins.glance()?;
+            let origins = shared.origins();
+            let glance = origins.glance()?;
             let record = with_retries(|| glance.record(id, access.project())).await?;
             record.complete(&mut spec).map_err(|it| FetchError::Permanent(it.to_string()))
         };
-        shared.origins.in_time(complete).await.map_err(|error| error.of_source(&spec.source))?;
+        shared.origins().in_time(complete).await.map_err(|error| error.of_source(&spec.source))?;
     }
     let mut request = Request::try_new(spec, name, shared.config.allow_md5)?;
-    request.restrict(access, &shared.origins)?;
+    request.restrict(access, &shared.origins())?;
     Ok(request)
 }
 
@@ -105,10 +106,10 @@ fn check_configured(shared: &Shared, request: &Request) -> Result<(), PrepareErr
 }
 
 fn require_s3(shared: &Shared, field: &'static str, value: &str) -> Result<(), PrepareError> {
-    if shared.origins.has_s3() {
+    if shared.origins().has_s3() {
         return Ok(());
     }
-    let message = "the image cache has no [s3] in its configuration".to_owned();
+    let message = "the image cache has no [s3] in its configuration; set the site's s3.endpoint and its login".to_owned();
     Err(PrepareError::InvalidField { field, value: value.to_owned(), message })
 }
 
@@ -135,7 +136,7 @@ async fn listed(shared: &Shared, request: &Request, url: &Url) -> Result<Digest,
         request.access.require(url.as_str())?;
         require_s3(shared, "image.checksum", url.as_str())?;
     }
-    let origins = request.access.origins(&shared.origins, url.as_str(), url);
+    let origins = request.access.origins(&shared.origins(), url.as_str(), url);
     let file = fetch_small(&origins, url, MAX_CHECKSUM_FILE_BYTES as u64, None).await?;
     let invalid = |message| PrepareError::ChecksumInvalid {
         field: "image.checksum",

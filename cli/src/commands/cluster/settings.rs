@@ -22,7 +22,8 @@ const SETTINGS: View<SiteSetting> = View {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Settings {
-    /// Settings to change. They override the configuration files of all hosts.
+    /// Settings to change. They override the configuration files of all hosts. `KEY=@FILE` reads
+    /// the value from a file.
     #[arg(value_name = "KEY=VALUE")]
     set: Vec<String>,
     /// Reset a setting to the value in the members' files, or to its default; repeatable.
@@ -42,7 +43,13 @@ impl Settings {
             let (key, value) = assignment.split_once('=').ok_or_else(|| {
                 Failure::refused(format!("`{assignment}` is not of the form KEY=VALUE"))
             })?;
-            if request.set.insert(key.trim().to_owned(), value.to_owned()).is_some() {
+            let value = match value.strip_prefix('@') {
+                Some(path) => crate::files::input::value(path).map_err(|error| {
+                    Failure::refused(format!("{key}: cannot read {path}: {error}"))
+                })?,
+                None => value.to_owned(),
+            };
+            if request.set.insert(key.trim().to_owned(), value).is_some() {
                 return Err(Failure::refused(format!("{key} is given twice")));
             }
         }

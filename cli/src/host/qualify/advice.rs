@@ -103,6 +103,8 @@ fn next(
         push(name, path.as_ref().and_then(|it| it.to_str()));
     }
     push("address", address.as_deref());
+    let bmc_address = options.bmc_address.map(|it| it.to_string());
+    push("bmc-address", bmc_address.as_deref());
     push("network-boot", network_boot);
     options.ports.iter().for_each(|it| push("port", Some(&it.to_string())));
     words.extend(keys.iter().map(|(key, it)| option(key, options.public_value(key).unwrap_or(it))));
@@ -132,6 +134,7 @@ fn next(
         Level::Erase => {
             passed(Check::Deployment)?;
             words = vec![format!("bessemer init --address {}", address?)];
+            words.extend(bmc_address.map(|it| format!("--bmc-address {it}")));
             "Next, set up a site, and enroll the machine with the settings above:".to_owned()
         }
     };

@@ -1,6 +1,6 @@
 //! The command line of `qualify`, checked before the BMC is contacted.
 
-use std::net::{IpAddr, UdpSocket};
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use bessemer_domain::machine::rules::observe_only;
@@ -12,7 +12,7 @@ use super::report::Level;
 use crate::arguments::{ArgumentError, KeyValue, read_object};
 use crate::commands::bmc::driver_info;
 use crate::failure::Failure;
-use crate::host::ramdisk;
+use crate::host::{addresses, ramdisk};
 
 /// The value of `--network-boot` for a DHCP server that the user points at this host.
 pub(super) const EXTERNAL: &str = "external";
@@ -40,10 +40,12 @@ pub(crate) struct Qualify {
     /// Level `erase`: also erase all of that disk. Give its serial number again
     #[arg(long, value_name = "SERIAL", requires = "overwrite")]
     pub(super) erase: Option<String>,
-    /// This host's IP address, as the machine and its BMC reach it. Default: the one that leads to
-    /// the BMC
+    /// This host's IP address, as the machine reaches it. Default: the one that leads to the BMC
     #[arg(long, value_name = "IP")]
     pub(super) address: Option<IpAddr>,
+    /// This host's IP address on the BMC's network, if the BMC cannot reach --address
+    #[arg(long, value_name = "IP", requires = "address")]
+    pub(super) bmc_address: Option<IpAddr>,
     /// Boot from the network, not a virtual CD. dnsmasq answers only this machine: with these
     /// addresses, or beside another DHCP server. With `external`, your own server does
     #[arg(long, value_name = "FIRST,LAST|proxy|external")]
@@ -136,12 +138,7 @@ impl Qualify {
                 "--driver-info {key} is set by `qualify`; omit it"
             )));
         }
-        if let Some(address) = self.address
-            && (address.is_unspecified() || UdpSocket::bind((address, 0)).is_err())
-        {
-            let message = format!("--address {address} is not an address of this host");
-            return Err(Failure::refused(message).hint("`ip -brief address` lists them"));
-        }
+        addresses::check(self.address, self.bmc_address)?;
         if let Some(range) = &self.network_boot
             && !["proxy", EXTERNAL].contains(&range.as_str())
             && settings::address_range(range).is_none()

@@ -124,14 +124,17 @@ fn describe(run: &Run<'_>, server: &Server) {
 pub(super) async fn start(run: &Run<'_>, server: &Server, directory: &Path) -> Option<Services> {
     let work = async {
         if run.options.level() == Level::Read {
-            let services = Box::pin(Services::start(directory, None, None)).await?;
+            let services = Box::pin(Services::start(directory, None, None, None)).await?;
             return Ok((services, "on loopback".to_owned()));
         }
         let address = own_address(run, server)?;
         let ramdisk = run.inputs.ramdisk.as_deref();
-        let services = Box::pin(Services::start(directory, Some(address), ramdisk)).await?;
+        let bmc_address = run.options.bmc_address;
+        let services =
+            Box::pin(Services::start(directory, Some(address), bmc_address, ramdisk)).await?;
+        let for_bmc = bmc_address.map(|it| format!("; for the BMC at {it}")).unwrap_or_default();
         let ports = services.addresses.map(|it| it.port().to_string()).join(", ");
-        Ok((services, format!("at {address}, ports {ports}")))
+        Ok((services, format!("at {address}, ports {ports}{for_bmc}")))
     };
     run.check_until(&run.interrupts.abandon, Check::Services, Box::pin(work)).await
 }

@@ -45,6 +45,7 @@ pub(super) struct Services {
     pub(super) image_port: ImagePort,
     pub(super) dnsmasq: RefCell<Option<Child>>,
     conductor_config: bessemer_conductor::Config,
+    bmc_address: Option<IpAddr>,
     conductor: RefCell<Option<Conductor>>,
     stop: CancellationToken,
     tasks: JoinSet<()>,
@@ -68,6 +69,7 @@ impl Services {
     pub(super) async fn start(
         directory: &Path,
         address: Option<IpAddr>,
+        bmc_address: Option<IpAddr>,
         ramdisk: Option<&Path>,
     ) -> Result<Self, Failure> {
         let mut listeners = Vec::new();
@@ -128,6 +130,7 @@ impl Services {
             image_port,
             dnsmasq: RefCell::default(),
             conductor_config: conductor_config.map_err(failed("cannot configure the conductor"))?,
+            bmc_address,
             conductor: RefCell::default(),
             stop,
             tasks,
@@ -154,7 +157,12 @@ impl Services {
         let stop = CancellationToken::new();
         let mut conductor = Conductor { runtime: Some(runtime), stop: stop.clone(), stopped: None };
         let config = self.conductor_config.clone();
-        let start = bessemer_conductor::start(config, AgentRunner::Program(PathBuf::new()), stop);
+        let mut options = bessemer_conductor::Options::default();
+        options.bmc_address = self.bmc_address;
+        let start = async move {
+            let runner = AgentRunner::Program(PathBuf::new());
+            bessemer_conductor::start_with_options(config, &options, runner, stop).await
+        };
         let started = handle.spawn(start).await.map_err(failed(ERROR))?.map_err(failed(ERROR))?;
         conductor.stopped = Some(handle.spawn(started.stopped()));
         self.conductor.replace(Some(conductor));

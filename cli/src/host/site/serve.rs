@@ -1,5 +1,7 @@
 //! `bessemer serve`: the services of one host in one process.
 
+use std::net::IpAddr;
+
 use bessemer_hardware::fake::AgentRunner;
 use bessemer_host::certificates::{self, Renew};
 use bessemer_host::files::HostDirs;
@@ -80,7 +82,7 @@ impl Serve {
             .await
             .map_err(failed("member"))?;
         services.spawn(async { member.stopped().await.map_err(failed("member")) });
-        check_ports(&conductor)?;
+        check_ports(&conductor, conductor_options.bmc_address)?;
         let joined = CancellationToken::new();
         let mode = Mode::Embedded(joined.clone());
         let manager = manager::run(dirs.clone(), Box::new(InProcess), mode, stop.clone());
@@ -124,10 +126,15 @@ impl Serve {
 
 /// The conductor starts after the member has become a voter. If it failed then, a new host would
 /// take the quorum of a small site with it.
-fn check_ports(config: &bessemer_conductor::Config) -> Result<(), Failure> {
+fn check_ports(
+    config: &bessemer_conductor::Config,
+    bmc_address: Option<IpAddr>,
+) -> Result<(), Failure> {
     let http = config.http.as_ref().map(|it| it.listen);
     let https = config.http.as_ref().and_then(|it| it.https.as_ref()).map(|it| it.listen);
-    for address in [Some(config.listen), config.metrics_listen, http, https].into_iter().flatten() {
+    let for_bmcs = [http, https].map(|it| Some((bmc_address?, it?.port()).into()));
+    let own = [Some(config.listen), config.metrics_listen, http, https];
+    for address in own.into_iter().chain(for_bmcs).flatten() {
         std::net::TcpListener::bind(address).map_err(|error| {
             Failure::failed(format!("conductor: cannot listen on {address}: {error}"))
                 .hint("free the port, or change it in conductor.toml")

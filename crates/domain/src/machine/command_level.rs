@@ -136,6 +136,9 @@ impl CommandBody {
                 };
                 return own.max(order.decision_level());
             }
+            Self::ChangeSite { changes } if changes.iter().any(SiteCommand::needs_level_8) => {
+                return FeatureLevel::LABELS_WRITES;
+            }
             Self::ChangeSite { changes } if changes.iter().any(SiteCommand::needs_level_7) => {
                 return FeatureLevel::ISOLATES_TENANTS;
             }

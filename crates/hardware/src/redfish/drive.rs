@@ -232,7 +232,7 @@ fn naming_server(mut error: HardwareError, url: &str) -> HardwareError {
         let server = format!("{}://{}{port}", url.scheme(), url.host_str().unwrap_or_default());
         *answer = format!(
             "{answer} (the BMC must be able to fetch the image from {server}; for a conductor's \
-             images, see http.advertised_url and driver_info.external_http_url)"
+             images, see --bmc-address, http.advertised_url and driver_info.external_http_url)"
         );
     }
     error

@@ -17,6 +17,19 @@ pub(super) struct Mirror {
     pub(super) https: String,
 }
 
+/// The base URLs of one server on two networks.
+#[derive(Debug, Clone)]
+pub(super) struct MediaServer {
+    pub(super) for_machines: String,
+    pub(super) for_bmcs: String,
+}
+
+/// The URL below `new`, if it is below `old`.
+fn rebased(url: &str, old: &str, new: &str) -> Option<String> {
+    let path = url.strip_prefix(old).filter(|path| path.starts_with('/'))?;
+    Some(format!("{new}{path}"))
+}
+
 const HTTPS_ADVICE: &str = "; this BMC fetches virtual media only by HTTPS: add [http.https] to the conductor's \
                             configuration, or use an https:// URL";
 
@@ -117,11 +130,10 @@ impl Machine {
 
     /// The URLs at which the BMC may fetch an image, in the order in which they are tried.
     fn urls(&self, profile: &Profile, url: &str) -> Vec<String> {
-        let mirrored = self.mirror.as_ref().and_then(|Mirror { http, https }| {
-            url.strip_prefix(http.as_str())
-                .filter(|path| path.starts_with('/'))
-                .map(|path| format!("{https}{path}"))
-        });
+        let server = self.media_server.as_ref();
+        let for_bmcs = server.and_then(|it| rebased(url, &it.for_machines, &it.for_bmcs));
+        let url = for_bmcs.as_deref().unwrap_or(url);
+        let mirrored = self.mirror.as_ref().and_then(|it| rebased(url, &it.http, &it.https));
         match mirrored {
             Some(https) if self.needs_https_media => vec![https],
             Some(https) if profile.needs_https_media => vec![https, url.to_owned()],

@@ -63,7 +63,7 @@ use crate::{
 use access::Access;
 use clients::Clients;
 pub use clients::Timeouts;
-use media::{Mirror, Next};
+use media::{MediaServer, Mirror, Next};
 use memory::Memories;
 pub use probe::{Finding, Probe};
 pub(crate) use readings::Readings;
@@ -79,6 +79,7 @@ pub struct Redfish {
     /// The driver for serial consoles.
     ipmi: Ipmi,
     mirror: Option<Mirror>,
+    media_server: Option<MediaServer>,
     timeouts: Timeouts,
     clients: Clients,
     sessions: Sessions,
@@ -110,6 +111,7 @@ pub struct Machine {
     /// `bmc_profile`.
     profile: Option<&'static Profile>,
     mirror: Option<Mirror>,
+    media_server: Option<MediaServer>,
     /// `vmedia_transport_protocol`.
     needs_https_media: bool,
     forced_persistence: Option<bool>,
@@ -159,6 +161,13 @@ impl Redfish {
         Self { mirror: Some(Mirror { http, https }), ..self }
     }
 
+    /// Declares that BMCs reach the images below the URL `for_machines` only below `for_bmcs`. An
+    /// HTTPS mirror then is that of `for_bmcs`.
+    #[must_use]
+    pub fn with_media_server(self, for_machines: String, for_bmcs: String) -> Self {
+        Self { media_server: Some(MediaServer { for_machines, for_bmcs }), ..self }
+    }
+
     /// Ends the sessions that were not used for `idle`. BMCs have room for only a few.
     pub async fn log_out(&self, idle: Duration) {
         self.memories.prune();
@@ -203,6 +212,7 @@ impl Redfish {
             forced_persistence: forced_persistence(driver_info),
             profile: Profile::configured(driver_info)?,
             mirror: self.mirror.clone(),
+            media_server: self.media_server.clone(),
             needs_https_media,
         })
     }

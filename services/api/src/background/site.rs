@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bessemer_access::oidc::Provider;
 use bessemer_domain::model::cleaning::CleaningPolicy;
 use bessemer_domain::model::site::{SiteCommand, settings};
 use bessemer_domain::{CommandBody, FeatureLevel, State};
@@ -35,6 +36,22 @@ pub(crate) async fn follow(api: Arc<Api>) {
                 return;
             }
         }
+    }
+}
+
+/// Keeps the identity provider as the site's settings and their files describe it. A host that was
+/// down gets the files after the settings.
+pub(crate) async fn follow_provider(api: Arc<Api>) {
+    let mut applied = (api.config.oidc.clone(), Vec::new());
+    loop {
+        let wanted = api.provider_config();
+        if wanted != applied {
+            let provider = wanted.0.as_ref().map(Provider::new).transpose();
+            let provider = provider.inspect_err(|error| tracing::warn!(%error, "no sign-in"));
+            api.guard.trust(provider.ok().flatten());
+            applied = wanted;
+        }
+        sleep(REPORT_INTERVAL).await;
     }
 }
 

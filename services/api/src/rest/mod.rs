@@ -44,7 +44,7 @@ use std::sync::Arc;
 use self::version::Microversion;
 use axum::http::{Method, Uri};
 use axum::{Extension, Router, middleware};
-use bessemer_runtime::proxy::Proxy;
+use bessemer_runtime::proxy::ProxyChoice;
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::Listener;
 use reqwest::Url;
@@ -65,7 +65,7 @@ pub(crate) struct Rest {
     auth: Auth,
     public_endpoint: Option<String>,
     config_drive_urls: Vec<Url>,
-    proxy: Proxy,
+    proxy: ProxyChoice,
     is_secure: bool,
 }
 
@@ -77,7 +77,7 @@ pub(crate) struct Settings {
     auth: Auth,
     public_endpoint: Option<String>,
     config_drive_urls: Vec<Url>,
-    proxy: Proxy,
+    proxy: ProxyChoice,
     is_secure: bool,
 }
 
@@ -89,7 +89,7 @@ impl Settings {
         config: &Config,
         listen: SocketAddr,
         is_secure: bool,
-        proxy: Proxy,
+        proxy: ProxyChoice,
     ) -> Result<Self, StartError> {
         let auth = Auth::try_new(config, listen, is_secure)?;
         let public_endpoint = config.rest_public_endpoint.as_ref();

@@ -36,21 +36,16 @@ pub(crate) struct HardwareTypes {
 }
 
 impl HardwareTypes {
-    /// `deploy_iso` is the default for nodes that set none. `runner` starts the agents of `fake`
-    /// machines.
+    /// `runner` starts the agents of `fake` machines.
     pub(crate) fn new(
         config: &Config,
-        deploy_iso: Option<String>,
-        https_mirror: Option<(String, String)>,
+        redfish: Redfish,
         runner: AgentRunner,
         keys: Option<KeyRing>,
     ) -> Self {
         let ipmi = Ipmi { program: config.ipmi.ipmitool.clone() };
         let timeouts = redfish_timeouts(&config.redfish);
-        let mut redfish = Redfish::new(deploy_iso).with_ipmi(ipmi.clone()).with_timeouts(timeouts);
-        if let Some((http, https)) = https_mirror {
-            redfish = redfish.with_https_mirror(http, https);
-        }
+        let redfish = redfish.with_ipmi(ipmi.clone()).with_timeouts(timeouts);
         Self {
             keys,
             fake: config.fake.as_ref().map(|fake| Fake {

@@ -249,7 +249,7 @@ impl Evidence {
             _ if self.is_inherited => None,
             (Route::OwnIso(server), _) if self.iso.is_none() => Some(format!(
                 "the BMC never fetched the ISO; it must reach {server}, so check its route, \
-                 http.advertised_url and driver_info.external_http_url"
+                 --bmc-address, http.advertised_url and driver_info.external_http_url"
             )),
             (Route::OwnIso(_), _) if !has_booted_iso => Some(if self.has_left_firmware() {
                 "the machine booted another system than the ISO; check its boot order and boot mode"

@@ -1,5 +1,6 @@
 //! The keys of a conductor's file that are newer than its `Config`.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use bessemer_runtime::config::{ConfigError, Settings, secret};
@@ -32,6 +33,9 @@ pub struct Options {
     /// The id from `bessemer cluster status`. Processes of any other cluster are refused. If unset,
     /// the conductor keeps to the first cluster that it meets.
     pub cluster_id: Option<Uuid>,
+    /// This host's address on the BMCs' network, if they cannot reach `http.listen`. The files of
+    /// `[http]` and `[http.https]` are also served there, and BMCs get URLs with this address.
+    pub bmc_address: Option<IpAddr>,
     /// The URL of an HTTP proxy for the health URLs of rollouts and for kickstart templates.
     pub proxy: Option<String>,
     /// Hosts, domains (with subdomains), addresses and networks that bypass `proxy`.
@@ -98,7 +102,15 @@ impl Options {
     /// # Errors
     /// As [`Settings::config`].
     pub fn read(file: &Settings) -> Result<(Config, Self), ConfigError> {
-        file.split(&["cluster_id", "proxy", "no_proxy", "ironic_networking", "neutron", "logs"])
+        file.split(&[
+            "cluster_id",
+            "bmc_address",
+            "proxy",
+            "no_proxy",
+            "ironic_networking",
+            "neutron",
+            "logs",
+        ])
     }
 
     /// Checks that each login is complete, and that its files can be used.

@@ -1,10 +1,11 @@
 //! The conductor's listeners: for agents and members, for BMCs, and for monitoring.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::Router;
 use bessemer_access::{Guard, GuardLayer};
+use bessemer_hardware::redfish::Redfish;
 use bessemer_proto::v1::agent_session_service_server::AgentSessionServiceServer;
 use bessemer_proto::v1::conductor_bmc_service_server::ConductorBmcServiceServer;
 use bessemer_proto::v1::conductor_console_service_server::ConductorConsoleServiceServer;
@@ -20,6 +21,7 @@ use tonic::service::Routes;
 use tower::Layer;
 
 use super::error::StartError;
+use super::files::Files;
 use super::monitoring;
 use crate::agent::python::PythonAgents;
 use crate::agent::sessions::Sessions;
@@ -27,7 +29,7 @@ use crate::bmc::consoles::Consoles;
 use crate::bmc::requests::BmcRequests;
 use crate::boots::{Boots, observe_downloads};
 use crate::cluster::{Cluster, Directory};
-use crate::config::{Config, HttpConfig, HttpsConfig};
+use crate::config::Config;
 use crate::http::boot_media::BootMedia;
 use crate::http::config_drives::{self, DriveSettings};
 use crate::http::kickstart::KickstartServer;
@@ -76,13 +78,17 @@ impl Listeners {
     /// [`StartError`] if one cannot be bound.
     pub(crate) async fn bind(
         config: &Config,
+        bmc_address: Option<IpAddr>,
         transport: Transport,
         ramdisk: Option<DeployRamdisk>,
     ) -> Result<Self, StartError> {
         let fault = |source| StartError::Listen { address: config.listen, source };
         let agents = TcpListener::bind(config.listen).await.map_err(fault)?;
         let address = agents.local_addr().map_err(fault)?;
-        let files = listen_for_bmcs(config.http.as_ref(), &transport, ramdisk).await?;
+        let files = match &config.http {
+            Some(http) => Some(Files::bind(http, bmc_address, &transport, ramdisk).await?),
+            None => None,
+        };
         let monitoring = monitor::listen(config.metrics_listen).await?;
         Ok(Self { transport, address, agents, files, monitoring })
     }
@@ -97,10 +103,18 @@ impl Listeners {
         self.files.as_ref().map(|files| files.url.clone())
     }
 
-    /// The base URLs of the same files by HTTP and by HTTPS.
-    pub(crate) fn https_mirror(&self) -> Option<(String, String)> {
-        let files = self.files.as_ref()?;
-        Some((files.url.clone(), files.https.as_ref()?.1.clone()))
+    /// Tells the driver the URLs at which BMCs fetch this conductor's files.
+    pub(crate) fn announce_to(&self, mut redfish: Redfish) -> Redfish {
+        let Some(files) = &self.files else { return redfish };
+        if let Some(https) = &files.https_url {
+            redfish = redfish.with_https_mirror(files.bmc_url.clone(), https.clone());
+        }
+        redfish.with_media_server(files.url.clone(), files.bmc_url.clone())
+    }
+
+    /// The base URL of the file server as BMCs reach it, if enabled.
+    pub(crate) fn bmc_url(&self) -> Option<String> {
+        self.files.as_ref().map(|files| files.bmc_url.clone())
     }
 
     /// The default deploy ISO: the configured one, or else the one that this conductor serves, if
@@ -143,16 +157,6 @@ impl Listeners {
     }
 }
 
-/// The file server for BMCs and firmware.
-struct Files {
-    listener: Listener,
-    /// The advertised base URL.
-    url: String,
-    /// The second listener, and its URL.
-    https: Option<(Listener, String)>,
-    ramdisk: Option<DeployRamdisk>,
-}
-
 /// The conductor's transport. `http.insecure` exempts the file server from it.
 ///
 /// # Errors
@@ -190,59 +194,6 @@ pub(crate) fn check_advertised(config: &Config, transport: &Transport) -> Result
     Ok(())
 }
 
-/// Binds the server for virtual media and network boot files.
-async fn listen_for_bmcs(
-    http: Option<&HttpConfig>,
-    transport: &Transport,
-    ramdisk: Option<DeployRamdisk>,
-) -> Result<Option<Files>, StartError> {
-    let Some(http) = http else { return Ok(None) };
-    let fault = |source| StartError::Listen { address: http.listen, source };
-    let listener = TcpListener::bind(http.listen).await.map_err(fault)?;
-    let bound = listener.local_addr().map_err(fault)?;
-    let transport = if http.insecure { Transport::plain() } else { transport.clone() };
-    let url = match &http.advertised_url {
-        Some(url) => url.trim_end_matches('/').to_owned(),
-        None => format!("{}://{bound}", transport.scheme()),
-    };
-    let https = match &http.https {
-        Some(https) => Some(listen_by_https(https).await?),
-        None => None,
-    };
-    Ok(Some(Files { listener: transport.http(listener), url, https, ramdisk }))
-}
-
-async fn listen_by_https(config: &HttpsConfig) -> Result<(Listener, String), StartError> {
-    let fault = |source| StartError::Listen { address: config.listen, source };
-    let tcp = TcpListener::bind(config.listen).await.map_err(fault)?;
-    let url = match &config.advertised_url {
-        Some(url) => url.trim_end_matches('/').to_owned(),
-        None => format!("https://{}", tcp.local_addr().map_err(fault)?),
-    };
-    let wrong = |reason: String| StartError::Setting(format!("http.https: {reason}"));
-    let read = |path: &std::path::Path| {
-        std::fs::read(path).map_err(|error| wrong(format!("{}: {error}", path.display())))
-    };
-    let (certificate, key) = match (&config.certificate_file, &config.key_file) {
-        (Some(certificate), Some(key)) => (read(certificate)?, read(key)?),
-        (None, None) => {
-            let host = reqwest::Url::parse(&url)
-                .ok()
-                .and_then(|url| Some(url.host_str()?.trim_matches(['[', ']']).to_owned()));
-            let generated = rcgen::generate_simple_self_signed(Vec::from_iter(host))
-                .map_err(|error| wrong(error.to_string()))?;
-            (generated.cert.pem().into_bytes(), generated.signing_key.serialize_pem().into_bytes())
-        }
-        (Some(_), None) | (None, Some(_)) => {
-            return Err(wrong("certificate_file and key_file must be set together".to_owned()));
-        }
-    };
-    Ok((
-        Listener::for_devices(tcp, &certificate, &key).map_err(|error| wrong(error.to_string()))?,
-        url,
-    ))
-}
-
 fn file_routes(files: &Files, handlers: &Handlers, transport: &Transport) -> Router {
     let Handlers { cluster, directory, boot_media, boots, keys, .. } = handlers;
     let drives = DriveSettings { http_url: Some(files.url.clone()), keys: keys.clone() };
@@ -264,9 +215,9 @@ fn file_routes(files: &Files, handlers: &Handlers, transport: &Transport) -> Rou
 }
 
 async fn serve_files(files: Files, router: Router) {
-    let listeners =
-        std::iter::once(files.listener).chain(files.https.map(|(listener, _)| listener));
-    let servers: Vec<_> = listeners
+    let servers: Vec<_> = files
+        .listeners
+        .into_iter()
         .map(|listener| {
             server::serve(listener, Protocol::HTTP, router.clone(), CancellationToken::new())
         })
@@ -327,7 +278,7 @@ mod tests {
         let ramdisk = DeployRamdisk::open(ramdisk_dir.to_owned(), Vec::new(), Transport::plain())
             .await
             .unwrap();
-        Listeners::bind(&config, Transport::plain(), Some(ramdisk)).await.unwrap()
+        Listeners::bind(&config, None, Transport::plain(), Some(ramdisk)).await.unwrap()
     }
 
     #[tokio::test]
@@ -349,7 +300,8 @@ mod tests {
         // The advertised URL serves the ISO.
         let listeners = listeners(ramdisk.path(), None).await;
         let iso = listeners.deploy_iso(None).unwrap();
-        let Files { listener, url, ramdisk: served, .. } = listeners.files.unwrap();
+        let Files { mut listeners, url, ramdisk: served, .. } = listeners.files.unwrap();
+        let listener = listeners.remove(0);
         let replica = Replica::new(watch::channel(State::default()).1);
         let members = Members::new(&[], &Transport::plain()).unwrap();
         let router = network_boot::router(

@@ -1,6 +1,7 @@
 //! Start-up: builds every part from the configuration, and runs them until one ends.
 
 mod error;
+mod files;
 mod listeners;
 mod monitoring;
 mod site;
@@ -17,9 +18,11 @@ use bessemer_domain::process::lease::OwnLease;
 use bessemer_domain::queries::readiness::Ramdisks;
 use bessemer_domain::queries::share::Follower;
 use bessemer_hardware::fake::AgentRunner;
+use bessemer_hardware::redfish::Redfish;
 use bessemer_image::permit::PermitKey;
 use bessemer_runtime::config::Binding;
-use bessemer_runtime::proxy::Proxy;
+use bessemer_runtime::proxy::{Proxy, ProxyChoice};
+use bessemer_runtime::site_files::SiteFiles;
 use bessemer_runtime::tls::Transport;
 use bessemer_secrets::KeyRing;
 use futures::FutureExt;
@@ -97,7 +100,7 @@ struct Parts {
     keys: Option<KeyRing>,
     ramdisk: Option<DeployRamdisk>,
     networks: Arc<network::Services>,
-    proxy: Proxy,
+    proxy: ProxyChoice,
 }
 
 impl Parts {
@@ -105,6 +108,7 @@ impl Parts {
         options.check().map_err(|it| StartError::Setting(it.to_string()))?;
         let transport = listeners::transport(config)?;
         listeners::check_advertised(config, &transport)?;
+        options.bmc_address.iter().try_for_each(|it| files::check_bmc_address(config, *it))?;
         let ramdisk = match config.http.as_ref().and_then(|http| http.ramdisk_dir.clone()) {
             Some(dir) => {
                 let urls = config.http.as_ref().and_then(|http| http.ramdisk_api_urls.clone());
@@ -136,6 +140,7 @@ impl Parts {
             ramdisk,
             networks: Arc::new(network::Services::new(options)),
             proxy: Proxy::new(options.proxy.as_deref(), &options.no_proxy)
+                .map(|own| ProxyChoice::new(own, SiteFiles::beside(config.tls.ca_file.as_deref())))
                 .map_err(|error| StartError::Setting(format!("proxy {error}")))?,
             transport,
         })
@@ -219,8 +224,9 @@ pub async fn start_with_options(
     if let Some(cluster_id) = options.cluster_id {
         parts.members.cluster.bind(cluster_id);
     }
+    let transport = parts.transport.clone();
     let listeners =
-        Listeners::bind(&config, parts.transport.clone(), parts.ramdisk.clone()).await?;
+        Listeners::bind(&config, options.bmc_address, transport, parts.ramdisk.clone()).await?;
     let mut handle = Handle {
         address: listeners.address,
         metrics_address: listeners.metrics_address(),
@@ -284,8 +290,8 @@ fn assemble(
     let deploy_iso = listeners.deploy_iso(config.redfish.deploy_iso.clone());
     let boot_media = Arc::new(BootMedia::new(Arc::clone(&images), ramdisk.clone()));
     let ramdisks = boot_files(&config, deploy_iso.is_some(), ramdisk.as_ref(), &boot_media);
-    let hardware =
-        HardwareTypes::new(&config, deploy_iso, listeners.https_mirror(), runner, keys.clone());
+    let redfish = listeners.announce_to(Redfish::new(deploy_iso));
+    let hardware = HardwareTypes::new(&config, redfish, runner, keys.clone());
     let registration = Registration {
         incarnation: cluster.own.incarnation,
         conductor_group: config.conductor_group,
@@ -320,6 +326,7 @@ fn assemble(
         anaconda: config.anaconda,
         inspection: config.inspection,
         http_url: listeners.http_url(),
+        bmc_url: listeners.bmc_url(),
         ramdisks,
         keys: keys.clone(),
         transport: transport.clone(),

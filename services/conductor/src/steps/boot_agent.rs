@@ -157,7 +157,7 @@ async fn power_cycle(context: &Context, job: &Job) -> Result<(), Failure> {
     if !stays_on {
         context.consoles.record(job.node);
     }
-    let route = route(&node, own_iso.as_deref())?;
+    let route = route(context, &node, own_iso.as_deref())?;
     context.boots.begin(job.node, Evidence::new(route, bmc_address(&node)));
     // Retry the whole sequence, because a BMC that has restarted in between has lost its medium.
     job.retry(async || {
@@ -171,8 +171,9 @@ async fn power_cycle(context: &Context, job: &Job) -> Result<(), Failure> {
     .await
 }
 
-fn route(node: &Node, own_iso: Option<&str>) -> Result<Route, Failure> {
-    let server = own_iso.and_then(|url| Url::parse(url).ok());
+fn route(context: &Context, node: &Node, own_iso: Option<&str>) -> Result<Route, Failure> {
+    let own_server = context.settings.bmc_url.as_deref().filter(|_| own_iso.is_some());
+    let server = own_server.and_then(|url| Url::parse(base_url(node, url)).ok());
     Ok(match (node.spec.boot_interface(), server) {
         (BootInterface::RedfishVirtualMedia, Some(url)) => {
             Route::OwnIso(url.origin().ascii_serialization())

@@ -10,7 +10,7 @@ use bessemer_domain::queries::readiness::Ramdisks;
 use bessemer_domain::{Reason, State};
 use bessemer_hardware::HardwareError;
 use bessemer_runtime::chain;
-use bessemer_runtime::proxy::Proxy;
+use bessemer_runtime::proxy::ProxyChoice;
 use bessemer_runtime::tls::Transport;
 use bessemer_secrets::{KeyRing, Section, node_values};
 
@@ -57,11 +57,13 @@ pub(crate) struct Settings {
     pub(crate) inspection: InspectionConfig,
     /// The base URL of the files that this conductor serves.
     pub(crate) http_url: Option<String>,
+    /// The same server's URL on the BMCs' network, for messages.
+    pub(crate) bmc_url: Option<String>,
     /// The deploy ramdisks for nodes that name none.
     pub(crate) ramdisks: Ramdisks,
     pub(crate) keys: Option<KeyRing>,
     pub(crate) transport: Transport,
-    pub(crate) proxy: Proxy,
+    pub(crate) proxy: ProxyChoice,
 }
 
 /// The node as it is now. Its root device hints select only the root disk, once that is chosen.

@@ -134,7 +134,8 @@ async fn fetch(context: &Context, job: &Job, url: &str) -> Result<String, Attemp
         ))
     };
     let passing = |error: reqwest::Error| AttemptError::Transient(chain(&error));
-    let client = context.settings.proxy.apply(bessemer_runtime::http_client());
+    let proxy = context.settings.proxy.choose(context.cluster.replica.state().site().proxy());
+    let client = proxy.apply(bessemer_runtime::http_client());
     let client = client.timeout(FETCH_LIMIT).build().map_err(passing)?;
     let mut response = if url.starts_with("file://") {
         cached_file::open(context, job, url, "").await?.1

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::node::{EarlyBoot, MachineFact, Node, Plan, Step, StepResult};
+use bessemer_domain::model::site::settings::FAST_TRACK;
 use tokio::time::timeout;
 
 use super::boot_agent::{self, RETURN_LIMIT};
@@ -23,7 +24,8 @@ const HEAD_START: Duration = Duration::from_secs(2);
 const FINISH_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn has_fast_track(context: &Context, node: &Node) -> Result<bool, Failure> {
-    Ok(node.spec.fast_track()?.unwrap_or(context.settings.fast_track.enabled))
+    let of_site = context.cluster.replica.look(|it| it.site().setting(FAST_TRACK)?.parse().ok());
+    Ok(node.spec.fast_track()?.or(of_site).unwrap_or(context.settings.fast_track.enabled))
 }
 
 /// Ends an inspection, a cleaning or a staging.

@@ -7,6 +7,8 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_domain::model::site::settings;
+use bessemer_runtime::proxy::{Proxy, ProxyChoice};
+use bessemer_runtime::site_files::SiteFiles;
 use md5::{Digest, Md5};
 use reqwest::header::{CONTENT_LENGTH, ETAG};
 use reqwest::{RequestBuilder, Response, Url};
@@ -17,9 +19,10 @@ use tokio::time::sleep;
 
 use super::{INTERVAL, Manager, backups};
 use crate::Error;
+use crate::pki::CA_FILE;
+use crate::plan::rotation::BACKUP_LOGIN;
 
 const TASK: &str = "backup copy";
-const CREDENTIALS_FILE: &str = "backup-s3-credentials";
 
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 const SIGNATURE_VALIDITY: Duration = Duration::from_secs(900);
@@ -48,7 +51,7 @@ pub(super) async fn run(manager: Arc<Manager>) -> Result<(), Error> {
         Some(Upload {
             url,
             region: view.site.setting(settings::BACKUP_S3_REGION)?,
-            credentials: manager.dirs.read(CREDENTIALS_FILE).ok().flatten(),
+            credentials: manager.dirs.read(BACKUP_LOGIN).ok().flatten(),
             object: format!("{}/{:012}-{}", view.history, newest.revision, newest.name),
             file: newest.name,
         })
@@ -122,14 +125,18 @@ impl Upload {
             self.credentials.as_deref().and_then(parse_credentials).ok_or_else(|| {
                 let reason =
                     "must exist, and set aws_access_key_id and aws_secret_access_key once each";
-                Error::invalid(manager.dirs.file(CREDENTIALS_FILE).display(), reason)
+                Error::invalid(manager.dirs.file(BACKUP_LOGIN).display(), reason)
             })?;
         let (bucket, key) = self.bucket_and_key()?;
         let path = directory.join(&self.file);
         // A file that was damaged since must not replace its good copy.
         manager.checks.backup(&path).await.map_err(|it| Error::Backup(it.to_string()))?;
         let (size, md5, file) = measure(&path).await.map_err(Error::file("read", &path))?;
-        let client = bessemer_runtime::http_client()
+        let files = SiteFiles::beside(Some(&manager.dirs.file(CA_FILE)));
+        let site = manager.view().map(|it| it.site).unwrap_or_default();
+        let client = ProxyChoice::new(Proxy::default(), files)
+            .choose(site.proxy())
+            .apply(bessemer_runtime::http_client())
             .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(TIMEOUT)
             .timeout(TIMEOUT + Duration::from_secs(size / BYTES_PER_SECOND_MIN))

@@ -78,6 +78,13 @@ pub fn moved(
     Ok(document.to_string())
 }
 
+/// A conductor's text with this address for BMCs.
+pub fn with_bmc_address(existing: &str, address: IpAddr) -> Result<String, Error> {
+    let mut document = parse(Service::Conductor, existing)?;
+    set(document.as_table_mut(), "bmc_address", &address.to_string().into());
+    Ok(document.to_string())
+}
+
 struct Move<'a>(&'a BTreeMap<IpAddr, IpAddr>);
 
 impl Move<'_> {

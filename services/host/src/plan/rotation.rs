@@ -1,6 +1,7 @@
 //! The changes of a host's files in each phase of a rotation.
 
 use bessemer_domain::model::site::{Credential, Phase, Rotation, Site};
+use bessemer_runtime::site_files;
 
 use super::Action;
 use crate::Error;
@@ -10,6 +11,20 @@ use crate::files::{Access, Snapshot};
 use crate::pki::{Authority, CA_FILE, CA_KEY_FILE, Certificate};
 
 pub const NATS_LOGIN: &str = "nats-login";
+pub(crate) const BACKUP_LOGIN: &str = "backup-s3-credentials";
+
+/// The file that holds a credential from a site setting, and its readers.
+pub const fn file_of(credential: Credential) -> Option<(&'static str, Access)> {
+    Some(match credential {
+        Credential::NatsLogin => (NATS_LOGIN, Access::Services),
+        Credential::ProxyLogin => (site_files::PROXY_LOGIN, Access::Services),
+        Credential::S3Secret => (site_files::S3_SECRET, Access::Services),
+        Credential::BackupLogin => (BACKUP_LOGIN, Access::Secret),
+        Credential::OidcSecret => (site_files::OIDC_SECRET, Access::Services),
+        Credential::OidcCa => (site_files::OIDC_CA, Access::Public),
+        _ => return None,
+    })
+}
 
 pub(crate) fn plan(
     files: &Snapshot,
@@ -27,8 +42,11 @@ pub(crate) fn plan(
             let keys = merged_keys(files.text("secret-keys")?, value, first);
             vec![Action::write("secret-keys", keys, Access::Services)]
         }
-        Credential::NatsLogin => vec![Action::write(NATS_LOGIN, value, Access::Services)],
-        _ => return Err(Error::invalid(credential.as_str(), "is unknown; upgrade the host")),
+        _ => {
+            let unknown = || Error::invalid(credential.as_str(), "is unknown; upgrade the host");
+            let (name, access) = file_of(credential).ok_or_else(unknown)?;
+            vec![Action::write(name, value, access)]
+        }
     })
 }
 

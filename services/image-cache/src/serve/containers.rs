@@ -39,7 +39,7 @@ impl ContainerService for Containers {
 
 impl Containers {
     fn origins(&self, access: &Access, source: &str, reference: &Reference) -> Arc<Origins> {
-        access.origins(&self.0.origins, source, &self.0.origins.registry_root(reference))
+        access.origins(&self.0.origins(), source, &self.0.origins().registry_root(reference))
     }
 
     async fn pin(

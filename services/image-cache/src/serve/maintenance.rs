@@ -87,7 +87,12 @@ impl Maintenance {
         let mut rules = SiteRules::clone(&self.guard.site());
         rules.refused_certificates = directive.refused_certificates.into_iter().collect();
         self.guard.follow(rules);
-        self.shared.origins.set_timeout(directive.source_timeout_seconds);
+        // A member of an older version sends none.
+        if let Some(Err(error)) = directive.sources.map(|it| self.shared.sources.apply(config, it))
+        {
+            tracing::warn!(%error, "cannot use the site's settings for sources");
+        }
+        self.shared.origins().set_timeout(directive.source_timeout_seconds);
         telemetry::follow_site(Some(directive.otlp_endpoint.as_str()).filter(|it| !it.is_empty()));
 
         let configured = config.peers.iter().filter(|url| !directive.former_peers.contains(url));

@@ -87,9 +87,9 @@ impl Sources {
         let temporary_url = match request.glance_image().filter(|_| asked.temporary_url) {
             Some(id) => {
                 let signed =
-                    with_retries(|| async { shared.origins.glance()?.temporary_url(id).await });
+                    with_retries(|| async { shared.origins().glance()?.temporary_url(id).await });
                 shared
-                    .origins
+                    .origins()
                     .in_time(signed)
                     .await
                     .map_err(|error| error.of_source(&image.source))?
@@ -100,14 +100,14 @@ impl Sources {
         request.architecture = Some(asked.architecture.clone()).filter(|name| !name.is_empty());
         let is_container = match &request.source {
             Source::Oci(reference) if asked.detect_container => {
-                let origins = request.origins(&shared.origins)?;
+                let origins = request.origins(&shared.origins())?;
                 is_bootable_container(&origins, reference, &asked.architecture).await?
             }
             _ => false,
         };
         let has_changed = match &request.source {
             Source::Oci(reference) if !asked.deployed_container.is_empty() => {
-                let digest = registry::pin(&request.origins(&shared.origins)?, reference).await?;
+                let digest = registry::pin(&request.origins(&shared.origins())?, reference).await?;
                 Some(!asked.deployed_container.ends_with(&format!("@sha256:{digest}")))
             }
             _ if asked.deployed_image_id.is_empty() => None,
@@ -128,7 +128,7 @@ impl Sources {
         if entries.is_empty() {
             return Ok(None);
         }
-        let origins = request.origins(&self.0.origins)?;
+        let origins = request.origins(&self.0.origins())?;
         let (key, digest) = match resolve::key(&self.0, &mut request, &origins).await {
             Err(PrepareError::ChecksumMismatch { .. }) => return Ok(Some(true)),
             resolved => resolved?,

@@ -1,5 +1,6 @@
 //! `bessemer init`.
 
+mod drill;
 mod join;
 mod relocate;
 mod restore;
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use bessemer_domain::model::site::{Credential, Site, ports, settings};
+use bessemer_domain::model::site::{Site, ports, settings};
 use bessemer_host::certificates::{self, Renew};
 use bessemer_host::files::record::{self, PENDING_FILE, Record};
 use bessemer_host::files::secrets::{self, Secrets};
@@ -23,7 +24,7 @@ use bessemer_proto::v1::ListMembersRequest;
 use super::{configs, context, ready};
 use crate::commands::cluster::recover::accepts_connections;
 use crate::failure::Failure;
-use crate::host::ramdisk;
+use crate::host::{addresses, ramdisk};
 use crate::output::print;
 
 const CONFIGS: [&str; 3] = ["api.toml", "conductor.toml", "image-cache.toml"];
@@ -40,9 +41,12 @@ const SERVICE_FILES: [&str; 6] = [
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Init {
-    /// This host's IP address, as machines, their BMCs and the site's other hosts reach it
+    /// This host's IP address, as machines, clients and the site's other hosts reach it
     #[arg(long, value_name = "IP")]
     address: IpAddr,
+    /// This host's IP address on the BMCs' network, if they cannot reach --address
+    #[arg(long, value_name = "IP")]
+    bmc_address: Option<IpAddr>,
     /// Add this host to a site: a token from `bessemer host join-token`, a file that holds one, or
     /// the site's join.json
     #[arg(long, value_name = "TOKEN|FILE", group = "origin")]
@@ -69,6 +73,9 @@ pub(crate) struct Init {
     /// Restore even if sealing keys are missing; the passwords that they sealed must be set again
     #[arg(long, requires = "restore")]
     without_keys: bool,
+    /// Only rehearse the restore: run a temporary member that can contact no host and no BMC
+    #[arg(long, requires = "restore", conflicts_with_all = ["bmc_address", "network_boot", "nats"])]
+    drill: bool,
     /// Continue with this host's data alone, after the other hosts were lost for good
     #[arg(long, group = "origin")]
     recover: bool,
@@ -95,6 +102,9 @@ struct Setup {
 
 impl Init {
     pub(crate) async fn run(self) -> Result<(), Failure> {
+        if let Some(backup) = self.restore.clone().filter(|_| self.drill) {
+            return Box::pin(self.drill(&backup)).await;
+        }
         let dirs = &self.dirs;
         // The services run as another user. Secrets are created with a stricter mode of their own.
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
@@ -120,6 +130,7 @@ impl Init {
         };
         let own = setup.own.clone();
         let changed = self.write(setup, ramdisk_dir.as_deref())?;
+        crate::files::context::make_current("site", context::of(dirs, &own))?;
         // After the files, which keep the member from founding a cluster if this fails.
         if let Some(restoration) = restoration {
             restoration.run(dirs, &own)?;
@@ -152,12 +163,7 @@ impl Init {
     /// Refuses what would fail later or harm an existing site, before anything is written.
     fn check(&self) -> Result<Option<Membership>, Failure> {
         let Self { address, dirs, .. } = self;
-        if address.is_unspecified() || std::net::UdpSocket::bind((*address, 0)).is_err() {
-            return Err(Failure::refused(format!(
-                "--address {address} is not an address of this host"
-            ))
-            .hint("`ip -brief address` lists them"));
-        }
+        addresses::check(Some(*address), self.bmc_address)?;
         for name in CONFIGS.iter().chain(&SERVICE_FILES).chain(&[dnsmasq::FILE, "admin-key.pem"]) {
             dirs.read(name).map_err(|it| {
                 Failure::from(it).hint("nothing was changed; repair the file, and repeat")
@@ -302,8 +308,10 @@ impl Init {
             }
         }
         if let Some(record) = record {
-            if let Some(login) = record.rotations.get(&Credential::NatsLogin) {
-                dirs.update(rotation::NATS_LOGIN, &login.value, Access::Services)?;
+            for (credential, applied) in &record.rotations {
+                if let Some((name, access)) = rotation::file_of(*credential) {
+                    dirs.update(name, &applied.value, access)?;
+                }
             }
             record.write(dirs)?;
             dirs.remove(record::RETIRED_FILE)?;
@@ -315,11 +323,13 @@ impl Init {
             if let Some(old) = dirs.read(service.file())? {
                 text = edit::merged(service, &old, &text, merge)?;
             }
+            if let Some(address) = self.bmc_address.filter(|_| service == Service::Conductor) {
+                text = edit::with_bmc_address(&text, address)?;
+            }
             if dirs.update(service.file(), &text, Access::Public)? {
                 changed.push(service.program().to_owned());
             }
         }
-        crate::files::context::make_current("site", context::of(dirs, &own))?;
         Ok(changed)
     }
 

@@ -119,8 +119,8 @@ impl Init {
             secrets.tokens = own;
         }
         secrets.authority()?;
-        if site.rotations.contains_key(&Credential::NatsLogin) && existing.is_none() {
-            eprintln!("warning: no backup holds the NATS login; set nats.url again, with it");
+        if existing.is_none() {
+            warn_of_lost_secrets(site);
         }
         secrets.check_replaces(&self.dirs)?;
         stop_services(&self.dirs)?;
@@ -220,12 +220,31 @@ impl Init {
 
 impl Restoration {
     pub(super) fn run(self, dirs: &HostDirs, own: &Membership) -> Result<(), Failure> {
+        finish(dirs, &self.write_data(dirs, own)?, self.lost)
+    }
+
+    pub(super) fn write_data(
+        &self,
+        dirs: &HostDirs,
+        own: &Membership,
+    ) -> Result<Restored, Failure> {
         let address = SocketAddr::new(own.address, ports::MEMBER).to_string();
         let member = SoleMember { id: MemberId(own.id), address: &address };
         let data = configs::member(dirs)?.0.data_dir;
         let restored =
             backup::restore_with(&self.backup, &data, member, ACTOR, keep_only(own, &self.lost));
-        finish(dirs, &restored.map_err(|error| refusal(&error))?, self.lost)
+        restored.map_err(|error| refusal(&error))
+    }
+}
+
+/// Only the lost hosts had the secrets of the site's settings.
+fn warn_of_lost_secrets(site: &Site) {
+    for credential in site.rotations.keys() {
+        if *credential == Credential::NatsLogin {
+            eprintln!("warning: no backup holds the NATS login; set nats.url again, with it");
+        } else if let Some(key) = credential.setting().filter(|it| site.commanded(it).is_some()) {
+            eprintln!("warning: no backup holds the secret of the setting {key}; set it again");
+        }
     }
 }
 

@@ -67,6 +67,10 @@ impl SiteCommand {
                 | Self::SetReboot { .. }
         ) || matches!(self, Self::IssueToken { grant, .. } if grant.role == "auditor")
     }
+
+    pub(crate) fn needs_level_8(&self) -> bool {
+        matches!(self, Self::Rotate { credential, .. } if *credential > Credential::NatsLogin)
+    }
 }
 
 impl Site {

@@ -125,6 +125,16 @@ pub enum Credential {
     SealingKey,
     /// The login of an external NATS server.
     NatsLogin,
+    /// The proxy's URL with its login. This and the following need feature level 8.
+    ProxyLogin,
+    /// The secret key for images in an object store.
+    S3Secret,
+    /// The login for copies of backups.
+    BackupLogin,
+    /// The client secret at the identity provider.
+    OidcSecret,
+    /// The identity provider's CA certificates.
+    OidcCa,
 }
 
 /// The phases of a rotation, in order.
@@ -185,15 +195,20 @@ impl Credential {
             Self::Certificates => "certificates",
             Self::SealingKey => "sealing_key",
             Self::NatsLogin => "nats_login",
+            Self::ProxyLogin => "proxy_login",
+            Self::S3Secret => "s3_secret",
+            Self::BackupLogin => "backup_login",
+            Self::OidcSecret => "oidc_secret",
+            Self::OidcCa => "oidc_ca",
         }
     }
 
     /// The credential with this name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        [Self::Authority, Self::Certificates, Self::SealingKey, Self::NatsLogin]
-            .into_iter()
-            .find(|it| it.as_str() == name)
+        let of_settings = super::OF_SETTINGS.map(|(credential, _)| credential);
+        let own = [Self::Authority, Self::Certificates, Self::SealingKey];
+        own.into_iter().chain(of_settings).find(|it| it.as_str() == name)
     }
 }
 

@@ -7,6 +7,7 @@ pub(crate) mod grants;
 mod hosts;
 mod images;
 mod network_settings;
+mod outside;
 pub mod settings;
 mod tokens;
 
@@ -22,6 +23,7 @@ pub use self::hosts::{
     Credential, Host, HostState, Issuer, JoinToken, Phase, Reboot, Rotation, SLOTS, Service, ports,
 };
 pub use self::images::ImageName;
+pub use self::outside::OF_SETTINGS;
 pub use self::settings::{Setting, Source};
 pub use self::tokens::{Grant, Token};
 

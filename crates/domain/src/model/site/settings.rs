@@ -75,6 +75,9 @@ enum Kind {
     NatsUrls,
     Range,
     Addresses,
+    Text,
+    HeldByHosts,
+    Roles,
 }
 
 /// The key of a setting whose values have the type `T`.
@@ -113,6 +116,9 @@ impl<T: FromStr> Key<T> {
 
 /// The value that disables an optional feature.
 pub const OFF: &str = "off";
+
+/// The value of a setting whose content only the hosts have, and not the log.
+pub const HELD: &str = "set";
 
 macro_rules! settings {
     ($(#[doc = $doc:literal] $name:ident<$type:ty>: $key:literal = $default:expr, $kind:expr;)+) => {
@@ -268,6 +274,42 @@ settings! {
     BACKUP_S3_URL<String>: "backup.s3_url" = OFF, Kind::Bucket;
     /// The region of that bucket.
     BACKUP_S3_REGION<String>: "backup.s3_region" = "us-east-1", Kind::Region;
+    /// The login at that bucket, in the form of AWS's `credentials` file.
+    BACKUP_S3_CREDENTIALS<String>: "backup.s3_credentials" = OFF, Kind::HeldByHosts;
+    /// Whether agents keep running between operations. Unless set, conductors' files decide.
+    FAST_TRACK<String>: "fast_track.enabled" = "", Kind::Boolean;
+    /// The HTTP proxy for requests to servers outside the site. It may have a login.
+    PROXY<String>: "proxy" = OFF, Kind::Url;
+    /// The hosts, domains, addresses and networks that bypass the proxy.
+    NO_PROXY<String>: "no_proxy" = OFF, Kind::Text;
+    /// The URL of the object store for `s3://` images.
+    S3_ENDPOINT<String>: "s3.endpoint" = OFF, Kind::Network(NetworkKind::Url);
+    /// The region of that store.
+    S3_REGION<String>: "s3.region" = "us-east-1", Kind::Region;
+    /// Whether its URLs have the bucket in the host name, as on AWS.
+    S3_BUCKET_IN_HOST<bool>: "s3.bucket_in_host" = "false", Kind::Boolean;
+    /// The id of its access key. Without one, only public objects can be read.
+    S3_KEY_ID<String>: "s3.access_key_id" = OFF, Kind::Text;
+    /// The secret of that key.
+    S3_SECRET<String>: "s3.secret_access_key" = OFF, Kind::HeldByHosts;
+    /// The URL of the OpenID Connect provider, as in the claim `iss`.
+    OIDC_ISSUER<String>: "oidc.issuer" = OFF, Kind::Network(NetworkKind::Url);
+    /// The required claim `aud`, which is also the client id for the dashboard's sign-in.
+    OIDC_AUDIENCE<String>: "oidc.audience" = OFF, Kind::Text;
+    /// The roles of the provider's groups, as GROUP:ROLE,GROUP:ROLE.
+    OIDC_ROLES<String>: "oidc.roles" = OFF, Kind::Roles;
+    /// The scopes for the dashboard's sign-in.
+    OIDC_SCOPES<String>: "oidc.scopes" = "openid,profile", Kind::Text;
+    /// The claim that holds the groups.
+    OIDC_GROUPS_CLAIM<String>: "oidc.groups_claim" = "groups", Kind::Text;
+    /// The claim that holds the user's name.
+    OIDC_NAME_CLAIM<String>: "oidc.name_claim" = "preferred_username", Kind::Text;
+    /// The claim that limits a user to a project.
+    OIDC_PROJECT_CLAIM<String>: "oidc.project_claim" = OFF, Kind::Text;
+    /// The client secret, for providers that require one.
+    OIDC_CLIENT_SECRET<String>: "oidc.client_secret" = OFF, Kind::HeldByHosts;
+    /// The provider's CA certificates (PEM), in place of the system's.
+    OIDC_CA<String>: "oidc.ca" = OFF, Kind::HeldByHosts;
 }
 
 /// The settings that services below feature level 7 would ignore.
@@ -285,8 +327,30 @@ pub const NEEDING_LEVEL_7: [&str; 10] = [
 ];
 
 /// The settings that services below feature level 8 would ignore.
-pub const NEEDING_LEVEL_8: [&str; 4] =
-    [PROJECT_HARDWARE.name, RESERVED_SLOTS.name, AUTOMATIC_LESSEE.name, SEAL_CONFIG_DRIVES.name];
+pub const NEEDING_LEVEL_8: [&str; 22] = [
+    PROJECT_HARDWARE.name,
+    RESERVED_SLOTS.name,
+    AUTOMATIC_LESSEE.name,
+    SEAL_CONFIG_DRIVES.name,
+    BACKUP_S3_CREDENTIALS.name,
+    FAST_TRACK.name,
+    PROXY.name,
+    NO_PROXY.name,
+    S3_ENDPOINT.name,
+    S3_REGION.name,
+    S3_BUCKET_IN_HOST.name,
+    S3_KEY_ID.name,
+    S3_SECRET.name,
+    OIDC_ISSUER.name,
+    OIDC_AUDIENCE.name,
+    OIDC_ROLES.name,
+    OIDC_SCOPES.name,
+    OIDC_GROUPS_CLAIM.name,
+    OIDC_NAME_CLAIM.name,
+    OIDC_PROJECT_CLAIM.name,
+    OIDC_CLIENT_SECRET.name,
+    OIDC_CA.name,
+];
 
 /// The settings that bound a host's storage. A new site gets them, and `doctor` recommends them to
 /// an older one.
@@ -362,19 +426,12 @@ impl Definition {
                 "kernel parameters, such as ipa-insecure=1".into(),
             ),
             Kind::Runbook => (is_runbook(&value), "the name or id of a runbook".into()),
-            Kind::Runbooks => (
-                {
-                    let pairs = items.iter().filter_map(|it| it.rsplit_once(':'));
-                    let by_class: std::collections::BTreeMap<_, _> = pairs.collect();
-                    by_class.len() == items.len()
-                        && by_class.keys().all(|class| !class.contains("://"))
-                        && by_class.into_values().all(is_runbook)
-                },
-                "a list of CLASS:RUNBOOK, with each class once".into(),
-            ),
+            Kind::Runbooks => {
+                (are_runbooks(&items), "a list of CLASS:RUNBOOK, with each class once".into())
+            }
             Kind::Url => (
                 items.len() == 1 && are_urls(&["http", "https"]),
-                "a URL such as http://HOST:4317".into(),
+                "a URL such as http://HOST:PORT".into(),
             ),
             Kind::Urls => {
                 (are_urls(&["http", "https"]), "a list of URLs such as https://HOST:6390".into())
@@ -386,6 +443,15 @@ impl Definition {
             Kind::Range => (
                 value == "proxy" || address_range(&value).is_some(),
                 "`proxy` or a range such as 10.0.7.100,10.0.7.250".into(),
+            ),
+            Kind::Text => (
+                !items.contains(&"") && !value.contains(char::is_control),
+                "one line of text".into(),
+            ),
+            Kind::HeldByHosts => (value == HELD, format!("`{HELD}`, because hosts hold the value")),
+            Kind::Roles => (
+                items.iter().all(|it| it.rsplit_once(':').is_some_and(|it| !it.0.is_empty())),
+                "a list of GROUP:ROLE, such as admins:admin,staff:reader".into(),
             ),
             Kind::Addresses => (
                 items.iter().all(|item| item.parse::<Ipv4Addr>().is_ok()),
@@ -506,6 +572,13 @@ impl Site {
 
 fn is_bucket(url: &str) -> bool {
     NetworkKind::Url.accepts(url) && url.split('/').nth(3).is_some_and(|it| !it.is_empty())
+}
+
+fn are_runbooks(items: &[&str]) -> bool {
+    let by_class: BTreeMap<_, _> = items.iter().filter_map(|it| it.rsplit_once(':')).collect();
+    by_class.len() == items.len()
+        && by_class.keys().all(|class| !class.contains("://"))
+        && by_class.into_values().all(is_runbook)
 }
 
 fn is_runbook(text: &str) -> bool {

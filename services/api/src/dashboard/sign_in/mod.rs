@@ -108,7 +108,8 @@ pub(super) async fn form(State(dashboard): Shared) -> Html<String> {
 }
 
 fn page(dashboard: &Dashboard, problem: Option<&str>) -> String {
-    let provider = dashboard.api.guard.provider().map(Provider::host);
+    let provider = dashboard.api.guard.current_provider();
+    let provider = provider.as_deref().map(Provider::host);
     let emphasis = provider.is_none().then_some("primary");
     let main = html! {
         section.panel.narrow {

@@ -52,7 +52,7 @@ pub(in crate::dashboard) struct CallbackQuery {
 pub(super) fn renewal(dashboard: &Dashboard, request: &Parts) -> Option<Redirect> {
     let shown = cookie(&request.headers, COOKIE)?;
     // Our own tokens have no dots, and cannot be renewed.
-    if !shown.contains('.') || dashboard.api.guard.provider().is_none() {
+    if !shown.contains('.') || dashboard.api.guard.current_provider().is_none() {
         return None;
     }
     let page = request.uri.path_and_query()?.as_str();
@@ -66,7 +66,7 @@ pub(in crate::dashboard) async fn leave(
     headers: HeaderMap,
     Query(query): Query<SignInQuery>,
 ) -> Response {
-    let Some(provider) = dashboard.api.guard.provider() else { return none() };
+    let Some(provider) = dashboard.api.guard.current_provider() else { return none() };
     match provider.authorize(&return_address(&headers)).await {
         Ok(authorization) => {
             let page = BASE64.encode(own_page(&query.page));
@@ -87,7 +87,7 @@ pub(in crate::dashboard) async fn finish_sign_in(
 ) -> Response {
     const WHAT: &str = "dashboard GET /sign-in/provider/back";
     let guard = &dashboard.api.guard;
-    let Some(provider) = guard.provider() else { return none() };
+    let Some(provider) = guard.current_provider() else { return none() };
     let kept = cookie(&headers, FLOW_COOKIE).and_then(|kept| {
         let mut parts = kept.split('.');
         Some((parts.next()?, parts.next()?, parts.next()?))
@@ -133,7 +133,7 @@ fn arrived(page: &str) -> Response {
 }
 
 fn none() -> Response {
-    Problem::not_found("no identity provider is configured: set [oidc]").into_response()
+    Problem::not_found("no identity provider is configured: set oidc.issuer").into_response()
 }
 
 fn away(value: &str, seconds: u32) -> [(HeaderName, String); 1] {

@@ -207,6 +207,7 @@ fn directive(site: &Site, cluster_id: ClusterId, url: &str) -> v1::CacheDirectiv
         former_peers: former.map(|host| host.url(ports::IMAGE_CACHE)).collect(),
         copies: site.override_of(settings::IMAGE_COPIES).unwrap_or(0),
         source_timeout_seconds: site.setting(settings::SOURCE_TIMEOUT).unwrap_or(0),
+        sources: Some(super::outside::source_settings(site)),
         pins: site.image_pins.clone().into_iter().collect(),
         refused_certificates: site.refused_certificates().into_iter().collect(),
         otlp_endpoint: site.commanded(settings::OTLP_ENDPOINT.name).unwrap_or_default().to_owned(),

@@ -3,6 +3,7 @@
 pub(crate) mod clocks;
 mod hosts;
 pub(crate) mod inventory;
+mod outside;
 mod reboot;
 mod rotation;
 mod settings;

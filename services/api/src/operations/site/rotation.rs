@@ -40,7 +40,7 @@ impl Api {
     ) -> Result<v1::RotateCredentialResponse, ApiError> {
         let (caller, request) = requester.identify("rotate_credential", request)?;
         let credential = Credential::named(&request.credential)
-            .filter(|it| *it != Credential::NatsLogin)
+            .filter(|it| it.setting().is_none())
             .ok_or_else(|| {
                 Invalid::new(
                     "credential",

@@ -5,11 +5,13 @@ use std::str::FromStr;
 
 use bessemer_domain::model::node::ImageDownloadSource;
 use bessemer_domain::model::site::settings::{self, Definition, Key};
-use bessemer_domain::model::site::{Credential, Site, SiteCommand, Source};
+use bessemer_domain::model::site::{Site, SiteCommand, Source};
 use bessemer_domain::{FeatureLevel, Invalid, State};
 use bessemer_proto::{message, v1};
 use bessemer_wire::ApiError;
+use futures::future::try_join_all;
 
+use super::outside;
 use crate::config::Timing;
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
@@ -45,12 +47,7 @@ impl Api {
         requester: &Requester,
         mut request: v1::UpdateSiteSettingsRequest,
     ) -> Result<v1::SiteSettings, ApiError> {
-        // A login enters neither the log nor the request's fingerprint.
-        let with_login = request
-            .set
-            .get_mut(settings::NATS_URL.name)
-            .filter(|urls| urls.contains('@'))
-            .map(|urls| std::mem::replace(urls, settings::without_login(urls)));
+        let mut secrets = outside::take_secrets(&mut request);
         let (caller, request) = requester.identify("update_site_settings", request)?;
         let values = parse(request)?;
         for (level, keys) in [
@@ -64,7 +61,11 @@ impl Api {
                 return Err(Invalid::new("key", key, reason).into());
             }
         }
-        self.check_settings(Site::clone(&*self.latest_site().await?), &values)?;
+        let before = self.latest_site().await?;
+        let mut after = Site::clone(&before);
+        after.set(values.clone());
+        self.check_settings(&after, &values)?;
+        self.check_outside(&before, &after, &secrets)?;
         self.check_sealing(
             values.get(settings::SEAL_CONFIG_DRIVES.name).and_then(Option::as_deref),
         )?;
@@ -73,9 +74,9 @@ impl Api {
         {
             self.check_served(range).await?;
         }
-        if let Some(urls) = with_login {
-            self.rotate(&caller, Credential::NatsLogin, urls).await?;
-        }
+        secrets.retain(|it, value| !value.is_empty() || before.rotations.contains_key(it));
+        try_join_all(secrets.into_iter().map(|(it, value)| self.rotate(&caller, it, value)))
+            .await?;
         self.change_site(caller, SiteCommand::Set { values }).await?;
         Ok(self.settings_message(&self.ledger.state()))
     }
@@ -97,11 +98,11 @@ impl Api {
 
     fn check_settings(
         &self,
-        mut site: Site,
+        site: &Site,
         values: &BTreeMap<String, Option<String>>,
     ) -> Result<(), Invalid> {
-        site.set(values.clone());
         for (key, value) in values {
+            site.check_prerequisites(key)?;
             let value = value.as_deref().unwrap_or_default();
             if site.hosts.is_empty()
                 && !value.is_empty()
@@ -115,7 +116,7 @@ impl Api {
             }
             let is_one_of = |names: &[&str]| names.contains(&key.as_str());
             if is_one_of(&[settings::HEARTBEAT.name, settings::ELECTION_TIMEOUT.name]) {
-                Timing::of(&site, &self.file_settings).check()?;
+                Timing::of(site, &self.file_settings).check()?;
             } else if is_one_of(&[
                 settings::BOOT_RANGE.name,
                 settings::BOOT_ROUTER.name,

@@ -143,7 +143,8 @@ pub(in crate::rest) async fn provision(
     // Ignored, because the agent is only ever booted for steps that need it.
     flag("disable_ramdisk", &only("disable_ramdisk", &["clean", "service"])?)?;
     Fields(request).only(&[])?;
-    let config_drive = config_drive::take(drive, &rest.config_drive_urls, &rest.proxy).await?;
+    let proxy = rest.proxy.choose(rest.api.site().proxy());
+    let config_drive = config_drive::take(drive, &rest.config_drive_urls, &proxy).await?;
     let brought = ProvisionExtras { config_drive, deploy_steps };
     let ask = ProvisionCall {
         api: &rest.api,

@@ -13,7 +13,7 @@ use bessemer_domain::model::ids::{NodeId, RolloutId};
 use bessemer_domain::model::rollout::HealthCheckKind;
 use bessemer_domain::queries::rollout::due_checks;
 use bessemer_domain::{CommandBody, Timestamp};
-use bessemer_runtime::proxy::Proxy;
+use bessemer_runtime::proxy::ProxyChoice;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{MissedTickBehavior, interval};
@@ -27,8 +27,8 @@ use program::Programs;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks this conductor's machines concurrently until each is healthy. Never returns.
-pub(crate) async fn run(cluster: Cluster, config: Option<HealthChecksConfig>, proxy: Proxy) {
-    let pages = HttpChecker::new(&proxy);
+pub(crate) async fn run(cluster: Cluster, config: Option<HealthChecksConfig>, proxy: ProxyChoice) {
+    let pages = HttpChecker::new(proxy);
     let programs = Programs::new(config);
     let mut looks = interval(POLL_INTERVAL);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -60,7 +60,7 @@ async fn run_check(
 ) -> (RolloutId, NodeId) {
     let DueCheck { rollout, node, kind, until } = check;
     let found = match &kind {
-        HealthCheckKind::Url(url) => pages.ask(url).await,
+        HealthCheckKind::Url(url) => pages.ask(url, cluster.replica.state().site()).await,
         HealthCheckKind::Command(name) => programs.run(cluster, name, rollout, node).await,
         HealthCheckKind::CallBack {} => Err(error::Unhealthy::NoReport),
     };

@@ -1,9 +1,11 @@
 //! HTTP health checks of deployed systems.
 
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use bessemer_domain::model::site::Site;
 use bessemer_runtime::chain;
-use bessemer_runtime::proxy::Proxy;
+use bessemer_runtime::proxy::ProxyChoice;
 use reqwest::Client;
 use reqwest::redirect::Policy;
 use tokio::sync::Semaphore;
@@ -17,31 +19,41 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const AT_ONCE: usize = 64;
 
 pub(super) struct HttpChecker {
-    /// The client, or the error from building it.
-    client: reqwest::Result<Client>,
+    proxy: ProxyChoice,
+    /// The client for the site's proxy as it last was. Building one reads the system's CAs.
+    client: Mutex<Option<(Arc<Site>, Client)>>,
     places: Semaphore,
 }
 
 impl HttpChecker {
-    pub(super) fn new(proxy: &Proxy) -> Self {
+    pub(super) fn new(proxy: ProxyChoice) -> Self {
+        Self { proxy, client: Mutex::default(), places: Semaphore::new(AT_ONCE) }
+    }
+
+    fn client(&self, site: &Arc<Site>) -> reqwest::Result<Client> {
+        let mut kept = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, client)) = kept.as_ref().filter(|it| Arc::ptr_eq(&it.0, site)) {
+            return Ok(client.clone());
+        }
         // A redirect does not count as healthy. Connections are not reused, because connecting is
         // part of the check.
         let client =
             bessemer_runtime::http_client().timeout(REQUEST_TIMEOUT).redirect(Policy::none());
-        let client = proxy.apply(client).pool_max_idle_per_host(0).build();
-        Self { client, places: Semaphore::new(AT_ONCE) }
+        let proxy = self.proxy.choose(site.proxy());
+        let client = proxy.apply(client).pool_max_idle_per_host(0).build()?;
+        *kept = Some((Arc::clone(site), client.clone()));
+        Ok(client)
     }
 
     /// Sends one request.
     ///
     /// # Errors
     /// A message with the unsuccessful status or the transport error.
-    pub(super) async fn ask(&self, url: &str) -> Result<(), Unhealthy> {
+    pub(super) async fn ask(&self, url: &str, site: &Arc<Site>) -> Result<(), Unhealthy> {
         let _place = self.places.acquire().await;
         let client = self
-            .client
-            .as_ref()
-            .map_err(|error| Unhealthy::NoClient { url: url.to_string(), error: chain(error) })?;
+            .client(site)
+            .map_err(|error| Unhealthy::NoClient { url: url.to_string(), error: chain(&error) })?;
         match client.get(url).send().await {
             Ok(answer) if answer.status().is_success() => Ok(()),
             Ok(answer) => Err(Unhealthy::Status { url: url.to_string(), status: answer.status() }),

@@ -44,6 +44,7 @@ pub(super) fn context(link: Link, cluster: Cluster, sessions: Sessions, logs: Lo
         anaconda: Default::default(),
         inspection: Default::default(),
         http_url: Some("http://conductor".to_owned()),
+        bmc_url: Some("http://conductor".to_owned()),
         ramdisks: Ramdisks {
             iso: true,
             own_iso: true,
