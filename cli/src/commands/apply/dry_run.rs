@@ -76,6 +76,9 @@ impl Reconciler<'_> {
         for batch in edits.collect::<Vec<_>>().chunks(CHANGES_MAX) {
             let outcomes = self.try_all(batch.iter().map(|it| it.1.clone()).collect()).await?;
             for ((name, _), outcome) in batch.iter().zip(outcomes) {
+                for warning in &outcome.warnings {
+                    eprintln!("warning: {}", escaped(&format!("{name}: {warning}")));
+                }
                 if !outcome.refusal.is_empty() {
                     refusals.entry(name.to_string()).or_insert(outcome.refusal);
                 }

@@ -100,7 +100,7 @@ impl Reconciler<'_> {
             };
             if matches!(step, Step::Rebuild(_)) {
                 warnings = request_warnings(&node, &goal);
-            } else if matches!(step, Step::Set(_))
+            } else if matches!(step, Step::Create | Step::Set(_))
                 || (!machine.origin.is_empty() && !matches!(step, Step::Wait(_)))
             {
                 warnings.extend(node.status.iter().flat_map(|it| it.order_warnings.clone()));

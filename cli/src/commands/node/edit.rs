@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::fan_out::{Change, NodeRequest};
 use super::selection::SelectedNodes;
 use super::spec::{SpecArguments, unset_path};
+use super::wait::print_warnings;
 use crate::arguments::Mutation;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -44,6 +45,7 @@ impl Create {
                 port_addresses: self.ports,
             })
             .await?;
+        print_warnings(&node, node.status.iter().flat_map(|it| &it.order_warnings));
         super::answer(session.format, &node, &format!("enrolled, `{}`", super::state(&node)))
     }
 }

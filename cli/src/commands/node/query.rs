@@ -91,7 +91,9 @@ impl List {
             traits: self.traits,
             selector: String::new(),
         };
-        let filter = with_selector(filter, self.select.unwrap_or_default());
+        let selector = self.select.unwrap_or_default();
+        super::selection::warn_of(session, &selector).await;
+        let filter = with_selector(filter, selector);
         session.format.list(&session.client.all_nodes(&filter).await?, &NODES)
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use bessemer_client::Error;
-use bessemer_domain::model::selector::Selector;
+use bessemer_domain::model::selector::{NodeKey, Selector};
 use bessemer_proto::message;
 use bessemer_proto::v1::{GetNodeRequest, Node, SelectNodesRequest, SelectNodesResponse};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -102,6 +102,7 @@ impl Selection {
             }
             found => found?,
         };
+        print_warnings(&found);
         if found.nodes.is_empty() {
             return Err(Failure::refused("no node matches --select")
                 .hint("`bessemer node list` lists the nodes"));
@@ -129,6 +130,23 @@ impl Selection {
         }
         let names = self.nodes.iter().flat_map(NodeRange::names);
         Ok(SelectedNodes::Many(names.filter(|name| seen.insert(name.clone())).collect()))
+    }
+}
+
+fn print_warnings(found: &SelectNodesResponse) {
+    for warning in &found.warnings {
+        eprintln!("warning: --select: {}", escaped(warning));
+    }
+}
+
+/// Prints the warnings for the selector of a list. A member that cannot give any is no error.
+pub(super) async fn warn_of(session: &Session, selector: &Selector) {
+    if selector.requirements.iter().any(|it| matches!(it.key, NodeKey::Extra(_))) {
+        let request = message!(SelectNodesRequest {
+            selector: selector.to_string(),
+            action: "update".to_owned()
+        });
+        session.client.select_nodes(request).await.iter().for_each(print_warnings);
     }
 }
 

@@ -190,10 +190,13 @@ pub(crate) fn with_warning_hints(failure: Failure, warnings: &[String]) -> Failu
 }
 
 /// Adds warnings that the node lacks, so that they are printed with it.
-pub(crate) fn with_warnings(mut node: Node, mut warnings: Vec<String>) -> Node {
+pub(crate) fn with_warnings(mut node: Node, warnings: Vec<String>) -> Node {
     let own = &mut node.status.get_or_insert_default().warnings;
-    warnings.retain(|warning| !own.contains(warning));
-    own.extend(warnings);
+    for warning in warnings {
+        if !own.contains(&warning) {
+            own.push(warning);
+        }
+    }
     node
 }
 

@@ -8,6 +8,7 @@ pub mod effects;
 pub mod inspection;
 mod installer_disk;
 pub mod lookup;
+pub mod mistakes;
 pub mod network;
 pub mod preview;
 pub mod readiness;

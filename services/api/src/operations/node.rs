@@ -8,6 +8,7 @@ mod erase_report;
 mod firmware;
 mod hand_over;
 mod list;
+pub(crate) mod mistakes;
 pub(super) mod order;
 mod past;
 mod preview;
@@ -49,7 +50,14 @@ impl Api {
     ) -> Result<v1::Node, ApiError> {
         let (caller, request) = requester.identify("create_node", request)?;
         let node = self.create(caller, request).await?;
-        self.committed_node(requester, node)
+        let warnings = self.mistakes_of(requester, node, &mistakes::whole_spec());
+        Ok(order::with_warnings(self.committed_node(requester, node)?, warnings))
+    }
+
+    fn mistakes_of(&self, requester: &Requester, node: NodeId, written: &[String]) -> Vec<String> {
+        let state = self.ledger.state();
+        let of_node = |it| mistakes::of_node(requester.who.project(), &state, it, written);
+        state.node(node).map(of_node).unwrap_or_default()
     }
 
     pub(crate) async fn get_node(
@@ -448,7 +456,10 @@ impl Api {
         let mut warnings = Vec::new();
         let body = |state: &State, node| {
             let body = CommandBody::Provision { node, expected_version, verb };
-            warnings.extend(state.node(node).into_iter().flat_map(|it| of_order(state, it, &body)));
+            if let Some(node) = state.node(node) {
+                warnings = of_order(state, node, &body);
+                warnings.extend(mistakes::of_node(requester.who.project(), state, node, &[]));
+            }
             Ok(body)
         };
         let node = self.order_node(requester, caller, node, body).await?;

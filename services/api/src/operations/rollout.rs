@@ -22,6 +22,7 @@ use super::deployment::rebuild::reset_terms;
 use super::deployment::{kept, network_data};
 use crate::operations::api::{Api, Freshness, now};
 use crate::operations::caller::{Caller, Requester};
+use crate::operations::node::mistakes;
 use crate::operations::node::order::allocation_condition;
 use crate::operations::project;
 
@@ -52,6 +53,9 @@ impl Api {
         let mut preview = preview_turn(&state, &spec, &terms, node)?;
         preview.facts.clear();
         preview.notes.extend(terms.first_boot_warning.into_iter().chain(warning));
+        let project = requester.who.project();
+        let mistakes = state.node(node).map(|it| mistakes::of_node(project, &state, it, &[]));
+        preview.notes.extend(mistakes.into_iter().flatten());
         Box::pin(self.checked_preview(requester, &state, preview)).await
     }
 

@@ -166,10 +166,13 @@ fn failure_of(machine: &EnrolledMachine) -> Option<Failure> {
     (!machine.error.is_empty()).then(|| Failure::new(exit, &machine.error))
 }
 
-/// Says what became of the fields that were given for existing nodes.
+/// Prints the warnings, and what became of the fields that were given for existing nodes.
 pub(crate) fn report_existing(machines: &[EnrolledMachine], verb: &str) {
     for machine in machines.iter().filter(|it| it.error.is_empty()) {
         let name = &machine.name;
+        for warning in &machine.warnings {
+            eprintln!("warning: {name}: {}", escaped(warning));
+        }
         if !machine.updated.is_empty() {
             eprintln!("{name}: {verb} {}", escaped(&machine.updated.join(", ")));
         }

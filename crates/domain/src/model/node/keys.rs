@@ -18,6 +18,9 @@ const NEAR_MISS_CHARACTERS_MIN: usize = 8;
 /// Maximum edit distance at which a key counts as a misspelling of a known one.
 const NEAR_MISS_EDITS_MAX: usize = 2;
 
+/// The properties that keep data safe. They are reported even in `extra`.
+const DISK_KEYS: [&str; 3] = ["skip_block_devices", "root_device", "erase_block_devices"];
+
 /// The level of support for a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Support {
@@ -150,27 +153,62 @@ pub(crate) fn key_findings(spec: &NodeSpec) -> Vec<KeyFinding> {
     problems
 }
 
-fn defect(section: &str, name: &str, value: &Value) -> Option<Defect> {
-    let keys = || KEYS.iter().filter(|key| key.section == section);
-    let by_prefix = || {
-        let has_prefix =
-            |key: &&Key| key.name.strip_suffix('*').is_some_and(|it| name.starts_with(it));
-        keys().filter(has_prefix).max_by_key(|key| key.name.len())
-    };
-    if let Some(key) = keys().find(|key| key.name == name).or_else(by_prefix) {
-        let is_reported = key.support == Support::Unsupported && !key.is_harmless(value);
-        return is_reported.then(|| Defect::Unsupported { note: key.note.trim_end_matches('.') });
+/// The keys that have no effect in their section, and that probably belong in another.
+pub(crate) fn misplaced_keys(spec: &NodeSpec) -> Vec<String> {
+    let sections = [
+        ("driver_info", &spec.driver_info),
+        ("instance_info", &spec.instance_info),
+        ("properties", &spec.properties),
+        ("extra", &spec.extra),
+    ];
+    let is_unknown =
+        |section, name| row(section, name).is_none() && nearest(section, name).is_none();
+    let mut found = Vec::new();
+    for (section, map) in sections {
+        for name in map.keys().filter(|it| is_unknown(section, it)) {
+            // Operators keep notes of any name in `extra`.
+            let is_wanted = |key: &&Key| section != "extra" || DISK_KEYS.contains(&key.name);
+            let others = ["properties", "driver_info", "instance_info", "capabilities"].into_iter();
+            let Some(key) = others.filter_map(|other| nearest(other, name)).find(is_wanted) else {
+                continue;
+            };
+            let right = match key.section {
+                "capabilities" => format!("{} in properties.capabilities", key.name),
+                other => format!("{other}.{}", key.name),
+            };
+            found.push(format!("{section}.{name} has no effect; did you mean {right}?"));
+        }
     }
+    found
+}
+
+/// The row of a key, by its name or else by its longest prefix.
+fn row(section: &str, name: &str) -> Option<&'static Key> {
+    let keys = || KEYS.iter().filter(|key| key.section == section);
+    let has_prefix = |key: &&Key| key.name.strip_suffix('*').is_some_and(|it| name.starts_with(it));
+    let by_prefix = || keys().filter(has_prefix).max_by_key(|key| key.name.len());
+    keys().find(|key| key.name == name).or_else(by_prefix)
+}
+
+/// The honoured key that has this name, or nearly so.
+fn nearest(section: &str, name: &str) -> Option<&'static Key> {
     let lower = name.trim().to_ascii_lowercase();
-    let meant = keys()
-        .filter(|key| {
-            key.support == Support::Honoured && key.name.len() >= NEAR_MISS_CHARACTERS_MIN
-        })
+    KEYS.iter()
+        .filter(|key| key.section == section && key.support == Support::Honoured)
+        .filter(|key| key.name.len() >= NEAR_MISS_CHARACTERS_MIN)
         .filter(|key| key.name.len().abs_diff(lower.len()) <= NEAR_MISS_EDITS_MAX)
-        .map(|key| (strsim::osa_distance(key.name, &lower), key.name))
-        .min()
-        .filter(|(edits, _)| *edits <= NEAR_MISS_EDITS_MAX)?;
-    Some(Defect::Misspelt { meant: meant.1 })
+        .map(|key| (strsim::osa_distance(key.name, &lower), key))
+        .min_by_key(|(edits, key)| (*edits, key.name))
+        .filter(|(edits, _)| *edits <= NEAR_MISS_EDITS_MAX)
+        .map(|(_, key)| key)
+}
+
+fn defect(section: &str, name: &str, value: &Value) -> Option<Defect> {
+    match row(section, name) {
+        Some(key) => (key.support == Support::Unsupported && !key.is_harmless(value))
+            .then(|| Defect::Unsupported { note: key.note.trim_end_matches('.') }),
+        None => nearest(section, name).map(|key| Defect::Misspelt { meant: key.name }),
+    }
 }
 
 impl Key {

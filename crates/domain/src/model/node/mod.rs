@@ -87,8 +87,8 @@ pub use inventory::{
 };
 pub use kernel_arguments::KernelArguments;
 pub(crate) use keys::is_listed_as_secret;
-pub(crate) use keys::key_findings;
 pub use keys::{KEYS, Key, KeyProblem, Support, key_problems};
+pub(crate) use keys::{key_findings, misplaced_keys};
 pub use machine::{
     Architecture, BootChangeCause, Duplicate, Machine, MachineFact, MachineHealth, MachineModel,
     StagedImage,

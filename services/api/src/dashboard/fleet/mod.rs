@@ -98,6 +98,7 @@ pub(super) async fn page(
     };
     let main = html! {
         (form(&state, &search, &view))
+        @for warning in view.warnings(&state) { p.warning role="alert" { (warning) } }
         (filters(&state, &search, &view))
         section.panel #map aria-label="Map of the fleet" hidden {
             h2.hidden { "Map" }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bessemer_domain::model::node::Node;
 use bessemer_domain::model::selector::{Field, NodeKey, Selector};
+use bessemer_domain::queries::mistakes::of_selector;
 use bessemer_domain::{Invalid, State};
 use bessemer_wire::filter::selector_from_proto;
 use bessemer_wire::redact;
@@ -30,6 +31,10 @@ impl View {
 
     pub(super) fn nodes<'a>(&self, state: &'a State) -> impl Iterator<Item = &'a Node> {
         state.nodes().filter(|node| state.selects(&self.selector, node))
+    }
+
+    pub(super) fn warnings(&self, state: &State) -> Vec<String> {
+        of_selector(&self.selector, &Vec::from_iter(state.nodes().map(|it| &*it.spec)))
     }
 
     /// The title of the node's group on the map.

@@ -18,6 +18,7 @@ use futures::{StreamExt, stream};
 use self::discover::{Candidate, NotEnrolled};
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
+use crate::operations::node::mistakes;
 use crate::operations::validation::check_address;
 
 /// The BMCs of one request, which are all read at once.
@@ -187,6 +188,8 @@ impl Batch<'_> {
             node
         };
         machine.node_id = node.to_string();
+        let of_node = |it| mistakes::of_node(None, &self.state, it, &mistakes::whole_spec());
+        machine.warnings = self.state.node(node).map(of_node).unwrap_or_default();
         self.seen.insert(node);
         let state = self.state.node(node).map(|node| node.provision.state);
         if self.request.manage && state == Some(ProvisionState::Enroll) {

@@ -39,9 +39,7 @@ impl Api {
                 change.request.ok_or_else(|| Invalid::new("request", "", "is required"))?;
             let trial = self.try_change(requester, &mut state, request);
             outcomes.push(match deadline::scope(deadline::BRIEF, trial).await {
-                Ok(warning) => {
-                    Outcome { warnings: warning.into_iter().collect(), ..Outcome::default() }
-                }
+                Ok(warnings) => Outcome { warnings, ..Outcome::default() },
                 Err(failure) => Outcome {
                     refusal: failure.to_string(),
                     reason: failure.reason(),
@@ -55,13 +53,13 @@ impl Api {
         Ok(v1::PreviewChangesResponse { outcomes })
     }
 
-    /// Returns the request's warning.
+    /// Returns the request's warnings.
     async fn try_change(
         &self,
         requester: &Requester,
         state: &mut State,
         request: Request,
-    ) -> Result<Option<String>, ApiError> {
+    ) -> Result<Vec<String>, ApiError> {
         let body = match request {
             Request::CreateNode(request) => self.create_command(request)?.1,
             Request::UpdateNode(mut request) => {
@@ -76,11 +74,13 @@ impl Api {
                     Box::new(port::spec_from_proto(node, &request.spec.unwrap_or_default())?);
                 (PORTS.command)(None, Edit::Create { id: new_id(&request.id)?.into(), spec })
             }
-            Request::Order(order) => return self.try_order(requester, state.clone(), order).await,
+            Request::Order(order) => {
+                return self.try_order(requester, state.clone(), order).await.map(Vec::from_iter);
+            }
             Request::Deployment(given) => {
                 let purpose = Purpose::Rollout { first: None, interface: Default::default() };
                 let checked = self.check_request(requester, state, purpose, given).await?;
-                return Ok(of_network(&checked.spec, &[]));
+                return Ok(Vec::from_iter(of_network(&checked.spec, &[])));
             }
         };
         let node = if let CommandBody::CreateNode { node, .. }
@@ -91,7 +91,10 @@ impl Api {
             None
         };
         self.try_command(state, body)?;
-        Ok(node.and_then(|node| observed_holder_warning(state, node)))
+        let Some(node) = node.and_then(|it| state.node(it)) else { return Ok(Vec::new()) };
+        let mut warnings = super::mistakes::of_node(requester.who.project(), state, node, &[]);
+        warnings.extend(observed_holder_warning(state, node.id));
+        Ok(warnings)
     }
 
     async fn try_order(

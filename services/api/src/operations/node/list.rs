@@ -4,6 +4,7 @@ use bessemer_access::Who;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::model::selector::Selector;
+use bessemer_domain::queries::mistakes::of_selector;
 use bessemer_domain::queries::selection::Impact;
 use bessemer_domain::{Cause, Invalid, State};
 use bessemer_proto::{message, v1};
@@ -66,7 +67,12 @@ impl Api {
                     skip_cause: cause.to_owned()
                 })
             });
-        Ok(message!(v1::SelectNodesResponse { nodes: nodes.collect(), unallocated }))
+        let seen = state.nodes().filter(|it| project.is_none() || project::is_seen(project, it));
+        let specs: Vec<_> = seen
+            .map(|it| project::View::new(project, &state, it).node_with_settings().spec.clone())
+            .collect();
+        let warnings = of_selector(&filter.selector, &Vec::from_iter(specs.iter().map(|it| &**it)));
+        Ok(message!(v1::SelectNodesResponse { nodes: nodes.collect(), unallocated, warnings }))
     }
 
     pub(crate) fn listed(

@@ -175,6 +175,8 @@ impl Api {
             _ => return Err(Invalid::new("action", "", "is not supported").into()),
         };
         warnings.extend(of_order(target.state, target.node, &body));
+        let project = target.requester.who.project();
+        warnings.extend(super::mistakes::of_node(project, target.state, target.node, &[]));
         Ok(self.with_terms(target.state, body, terms)?)
     }
 }

@@ -58,10 +58,10 @@ impl Api {
             .await?;
         let warnings =
             self.ledger.look(|state| Some(before?.warnings(project, state, state.node(node)?)));
-        Ok(order::with_warnings(
-            self.committed_node(requester, node)?,
-            warnings.unwrap_or_default(),
-        ))
+        let mut warnings = warnings.unwrap_or_default();
+        let written = request.update_mask.map(|it| it.paths).unwrap_or_default();
+        warnings.extend(self.mistakes_of(requester, node, &written));
+        Ok(order::with_warnings(self.committed_node(requester, node)?, warnings))
     }
 
     pub(super) fn field_changes(

@@ -226,6 +226,7 @@ pub(super) async fn create(
         port_addresses: Vec::new(),
     };
     let created = rest.api.create_node(&asked.requester(), message).await?;
+    let warnings = created.status.unwrap_or_default().order_warnings;
     let created = created.metadata.unwrap_or_default().id;
     let node: NodeId = created.parse()?;
     if skips_enroll && level >= FeatureLevel::MATCHES_IRONIC {
@@ -239,7 +240,7 @@ pub(super) async fn create(
     let location = asked.link(&format!("nodes/{created}"));
     let mut response = committed(&rest, &asked, &created, StatusCode::CREATED)?;
     answer::set(&mut response, LOCATION, &location);
-    Ok(response)
+    Ok(with_warnings(response, &warnings))
 }
 
 /// `PATCH /v1/nodes/{node}`
