@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use clap::builder::BoolishValueParser;
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 
@@ -87,6 +88,21 @@ struct Global {
     /// Caller name for the event history, if the cluster requires neither certificates nor tokens.
     #[arg(long, env = "BESSEMER_ACTOR", global = true, help_heading = "Global options")]
     actor: Option<String>,
+    /// At a terminal, show the preview of a destructive command, and ask. `init`, `context save` and
+    /// `context use` store it in the context
+    #[arg(
+        long,
+        env = "BESSEMER_CONFIRM",
+        value_name = "BOOL",
+        value_parser = BoolishValueParser::new(),
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        hide_possible_values = true,
+        global = true,
+        help_heading = "Global options"
+    )]
+    confirm: Option<bool>,
     #[command(flatten)]
     credentials: Credentials,
 }
@@ -192,7 +208,7 @@ impl CommandLine {
         let session = || self.global.session();
         match self.command {
             Command::Node(command) => Box::pin(command.run(&session()?)).await,
-            Command::Init(init) => Box::pin(init.run()).await,
+            Command::Init(init) => Box::pin(init.run(self.global.confirm)).await,
             Command::Serve(serve) => Box::pin(serve.run()).await,
             Command::Import(command) => Box::pin(command.run(session)).await,
             Command::Apply(apply) => Box::pin(apply.run(&session()?)).await,
@@ -253,12 +269,16 @@ impl Global {
         let actor = self.actor.clone().or_else(|| context.actor.clone());
         let actor = actor.or_else(|| std::env::var("USER").ok());
         let actor = actor.as_deref().unwrap_or("anonymous");
-        Session::new(&api, actor, self.output, &self.credentials.clone().or(context))
+        let confirms = self.confirm.or(context.confirm) == Some(true);
+        let mut session =
+            Session::new(&api, actor, self.output, &self.credentials.clone().or(context))?;
+        session.asks = confirms && crate::confirm::terminal(false).is_some();
+        Ok(session)
     }
 
     /// The context that the flags and the environment describe.
     fn said(self) -> Context {
-        self.credentials.into_context(self.api, self.actor)
+        Context { confirm: self.confirm, ..self.credentials.into_context(self.api, self.actor) }
     }
 }
 

@@ -3,6 +3,7 @@
 mod arguments;
 mod command_line;
 mod commands;
+mod confirm;
 mod failure;
 mod files;
 mod host;

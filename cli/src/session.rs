@@ -65,7 +65,8 @@ impl Credentials {
 
     pub(crate) fn into_context(self, api: Vec<String>, actor: Option<String>) -> Context {
         let Self { ca_file, certificate_file, key_file, token_file, cluster_id } = self;
-        Context { api, actor, ca_file, certificate_file, key_file, token_file, cluster_id }
+        let confirm = None;
+        Context { api, actor, ca_file, certificate_file, key_file, token_file, cluster_id, confirm }
     }
 
     fn transport(&self) -> Result<Transport, Failure> {
@@ -105,6 +106,8 @@ pub(crate) struct Session {
     pub is_secure: bool,
     /// Whether the caller authenticates with a token.
     pub has_token: bool,
+    /// Whether `--confirm` is on, and a person can answer.
+    pub asks: bool,
     certificate_file: Option<PathBuf>,
 }
 
@@ -138,6 +141,7 @@ impl Session {
             actor,
             is_secure: transport.is_secure(),
             has_token: token.is_some(),
+            asks: false,
             certificate_file: credentials.certificate_file.clone(),
         })
     }

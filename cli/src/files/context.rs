@@ -43,6 +43,9 @@ pub(crate) struct Context {
     pub token_file: Option<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<uuid::Uuid>,
+    /// The default of `--confirm`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confirm: Option<bool>,
 }
 
 /// The content of the contexts file.
@@ -62,7 +65,7 @@ pub(crate) enum ContextCommand {
     /// `bessemer context save prod --api URL --ca-file FILE`.
     Save { name: String },
     /// Set the default context. The flags --context and --api and their environment variables
-    /// override it.
+    /// override it. It keeps a --confirm that is given here.
     Use { name: String },
     /// List saved contexts.
     List,
@@ -87,7 +90,9 @@ impl ContextCommand {
                 all.contexts.insert(name, given.with_absolute_paths()?);
             }
             Self::Use { name } => {
-                all.find(&name, &file)?;
+                let mut context = all.find(&name, &file)?.clone();
+                context.confirm = given.confirm.or(context.confirm);
+                all.contexts.insert(name.clone(), context);
                 all.current = Some(name);
             }
             Self::Delete { name } => {
@@ -118,7 +123,7 @@ pub(crate) fn find(name: Option<&str>) -> Result<Option<Context>, Failure> {
 
 /// Saves a context and makes it the current one. Another site's context of that name is kept, and
 /// this one gets a number.
-pub(crate) fn make_current(name: &str, context: Context) -> Result<(), Failure> {
+pub(crate) fn make_current(name: &str, mut context: Context) -> Result<(), Failure> {
     let file = file()?;
     let mut all = Contexts::read(&file)?;
     let mut names =
@@ -126,6 +131,7 @@ pub(crate) fn make_current(name: &str, context: Context) -> Result<(), Failure> 
     let name = names
         .find(|name| all.contexts.get(name).is_none_or(|other| other.ca_file == context.ca_file))
         .unwrap_or_default();
+    context.confirm = context.confirm.or_else(|| all.contexts.get(&name)?.confirm);
     if all.current.as_ref() == Some(&name) && all.contexts.get(&name) == Some(&context) {
         return Ok(());
     }

@@ -5,7 +5,6 @@
 mod binding;
 mod claims;
 mod comparison;
-mod confirm;
 mod difference;
 mod dry_run;
 mod fields;
@@ -18,7 +17,6 @@ use std::path::PathBuf;
 use std::sync::Once;
 use std::time::{Duration, Instant};
 
-use bessemer_domain::queries::preview::without_fates;
 use bessemer_proto::v1::NodeOrder;
 use serde::Serialize;
 
@@ -28,6 +26,7 @@ use self::plan::Reconciler;
 use crate::arguments::duration;
 use crate::commands::node::fan_out::report;
 use crate::commands::node::preview;
+use crate::confirm;
 use crate::failure::Failure;
 use crate::files::manifests::{Machine, Usage, Wanted, manifest};
 use crate::output::{Format, Table, escaped, print};
@@ -212,10 +211,7 @@ async fn bind_to_previews(
     preview::print_all(&previews)?;
     for ((index, _), preview) in orders.iter().zip(previews) {
         let Ok(preview) = preview else { continue };
-        // The last survey may be outdated, and then the agent decides.
-        let is_uncertain = preview.is_unverifiable || preview.would_fail;
-        let facts = if is_uncertain { without_fates(&preview.facts) } else { preview.facts };
-        plan[*index].facts = Some(facts);
+        plan[*index].facts = Some(preview::confirmed_facts(&preview));
     }
     Ok(())
 }

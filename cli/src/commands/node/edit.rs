@@ -1,16 +1,21 @@
 //! `node create`, `node set` and `node delete`.
 
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
 use bessemer_proto::v1::{
     CreateNodeRequest, DeleteNodeRequest, GetNodeRequest, Node, NodeSpec, UpdateNodeRequest,
 };
 use prost_types::FieldMask;
 use uuid::Uuid;
 
+use super::columns::NODES;
 use super::fan_out::{Change, NodeRequest};
 use super::selection::SelectedNodes;
 use super::spec::{SpecArguments, unset_path};
 use super::wait::print_warnings;
 use crate::arguments::Mutation;
+use crate::confirm;
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -127,20 +132,25 @@ pub(crate) struct Delete {
 impl Delete {
     /// With several nodes, prints the last state of the deleted ones.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let Some(meant) = self.change.meant_for(session, "delete").await? else { return Ok(()) };
+        let shown = if session.asks { confirm_deletion(session, &meant).await? } else { [].into() };
         let delete = async |NodeRequest { node, command_id, version }| {
-            let request = DeleteNodeRequest { command_id, node, version };
+            let mut request = DeleteNodeRequest { command_id, node, version };
+            if let Some(shown) = shown.get(&request.node) {
+                request.node = shown.metadata.clone().unwrap_or_default().id;
+                request.version = if version == 0 { shown.version } else { version };
+            }
             session.client.delete_node(request).await.map_err(Failure::from)
         };
-        match self.change.meant_for(session, "delete").await? {
-            None => Ok(()),
+        match meant {
             // Do not read the node first: a retry with the same command id must succeed after it is
             // gone.
-            Some(SelectedNodes::One(node)) => {
+            SelectedNodes::One(node) => {
                 let what = format!("node {node}");
                 delete(self.change.asked(node)).await?;
                 session.deleted(&what)
             }
-            Some(SelectedNodes::Many(nodes)) => {
+            SelectedNodes::Many(nodes) => {
                 let read_and_delete = async |asked: NodeRequest| {
                     let node = asked.node.clone();
                     let request = GetNodeRequest { node, ..GetNodeRequest::default() };
@@ -153,6 +163,17 @@ impl Delete {
             }
         }
     }
+}
+
+/// Shows the nodes, and asks once. Returns the node for each selected name.
+async fn confirm_deletion(
+    session: &Session,
+    meant: &SelectedNodes,
+) -> Result<BTreeMap<String, Node>, Failure> {
+    let nodes = meant.read(session).await?;
+    eprintln!("{}", NODES.table(&nodes, false, SystemTime::now()).render());
+    confirm::action("delete", &Vec::from_iter(nodes.iter().map(super::label)))?;
+    Ok(meant.clone().names().into_iter().zip(nodes).collect())
 }
 
 #[cfg(test)]

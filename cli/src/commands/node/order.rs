@@ -1,15 +1,19 @@
 //! Sends the orders that can destroy data or stop a running system.
 
+use std::collections::BTreeMap;
+
 use bessemer_client::{Client, Error, Goal};
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{ImageSpec, Node, NodeOrder, PowerTarget};
 
 use super::deploy::with_provide_hint;
 use super::fan_out::{NodeRequest, Verb};
-use super::preview;
 use super::selection::SelectedNodes;
+use super::{label, preview};
 use crate::commands::{older_members, upload};
+use crate::confirm;
 use crate::failure::Failure;
+use crate::output::escaped;
 use crate::session::Session;
 
 /// Members of every version know the RPC of each action, so an order without terms uses that.
@@ -94,15 +98,28 @@ impl Order {
         if !self.expect.is_empty() && meant.clone().names().len() > self.expect.len() {
             return Err(Failure::refused("--expect has fewer facts than there are nodes"));
         }
-        let ask = async |asked| {
-            let action = action(asked);
-            let explain =
-                if matches!(action, Action::Deploy(_)) { with_provide_hint } else { Failure::from };
-            let node = Box::pin(send(&session.client, order(action))).await.map_err(explain)?;
+        let example = action(change.asked(String::new()));
+        let explain =
+            if matches!(example, Action::Deploy(_)) { with_provide_hint } else { Failure::from };
+        let mut confirmed = BTreeMap::new();
+        if let Some(verb) = question_for(&example).filter(|_| self.asks(session)) {
+            let order = |node| order(action(change.asked(node)));
+            confirmed = Box::pin(confirm(session, &meant, verb, order, explain)).await?;
+        }
+        let ask = async |asked: NodeRequest| {
+            let facts = confirmed.get(&asked.node).cloned().transpose().map_err(explain)?;
+            let mut order = order(action(asked));
+            order.expected_facts.extend(facts);
+            let node = Box::pin(send(&session.client, order)).await.map_err(explain)?;
             let goal = goal(&node);
             Ok((node, goal))
         };
         Box::pin(self.verb.each_of(session, Some(meant), ask)).await
+    }
+
+    /// `--expect` is a confirmation already.
+    fn asks(&self, session: &Session) -> bool {
+        session.asks && self.expect.is_empty()
     }
 
     /// Uploads the file that `argument` names, if the caches cannot read it. A preview only hashes
@@ -114,11 +131,61 @@ impl Order {
         image: &mut ImageSpec,
     ) -> Result<(), Failure> {
         let is_dry_run = self.verb.change.selection.is_dry_run();
-        if is_dry_run || !self.expect.is_empty() {
+        if is_dry_run || session.asks || !self.expect.is_empty() {
             upload::add_digest(argument, image)?;
         }
         if is_dry_run { Ok(()) } else { upload::if_needed(session, argument, image).await }
     }
+}
+
+/// Shows the previews, and asks once. Returns the facts or the refusal for each selected name.
+async fn confirm(
+    session: &Session,
+    meant: &SelectedNodes,
+    verb: &str,
+    order: impl Fn(String) -> NodeOrder,
+    explain: fn(Error) -> Failure,
+) -> Result<BTreeMap<String, Result<String, Error>>, Failure> {
+    let nodes = meant.read(session).await?;
+    let names = meant.clone().names();
+    let requests = names.iter().map(|name| session.client.preview_order(order(name.clone())));
+    let previews = preview::fetch(requests).await;
+    if let [Err(error)] = &previews[..] {
+        return Err(explain(error.clone()));
+    }
+    let mut labels = Vec::new();
+    for (node, preview) in nodes.iter().zip(&previews) {
+        match preview {
+            Ok(preview) => {
+                eprint!("{}", escaped(&preview::text(preview, false)));
+                labels.push(label(node));
+            }
+            Err(error) => {
+                eprintln!("{} is left out: {}\n", label(node), escaped(&error.to_string()))
+            }
+        }
+    }
+    if !labels.is_empty() {
+        confirm::action(verb, &labels)?;
+    }
+    let facts = previews.into_iter().map(|it| it.map(|it| preview::confirmed_facts(&it)));
+    Ok(names.into_iter().zip(facts).collect())
+}
+
+/// The verb of the question. `None` if the action can neither destroy data nor stop a system.
+fn question_for(action: &Action) -> Option<&'static str> {
+    Some(match action {
+        Action::ProvideAndDeploy(_) => "clean and deploy",
+        Action::Provide(_) => "clean and provide",
+        Action::Stage(_) => "stage the image on",
+        Action::Power(it) => match it.target() {
+            PowerTarget::On => return None,
+            PowerTarget::Reboot | PowerTarget::SoftReboot => "reboot",
+            PowerTarget::Nmi => "send an NMI to",
+            _ => "power off",
+        },
+        other => name_of(other),
+    })
 }
 
 /// The action's name in `SelectNodes`.

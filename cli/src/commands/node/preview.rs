@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bessemer_client::Error;
+use bessemer_domain::queries::preview::without_fates;
 use bessemer_proto::v1::{Node, NodeOrder, OrderPreview};
 use bessemer_wire::preview::{DISK_COLUMNS, disk_rows, summary};
 use futures::{StreamExt, stream};
@@ -102,7 +103,14 @@ pub(crate) async fn fetch(
     stream::iter(requests).map(Box::pin).buffered(REQUESTS_MAX).collect().await
 }
 
-fn text(preview: &OrderPreview, with_facts: bool) -> String {
+/// The facts that hold an order to a preview which a person has confirmed.
+pub(crate) fn confirmed_facts(preview: &OrderPreview) -> String {
+    // The last survey may be outdated, and then the agent decides.
+    let is_uncertain = preview.is_unverifiable || preview.would_fail;
+    if is_uncertain { without_fates(&preview.facts) } else { preview.facts.clone() }
+}
+
+pub(crate) fn text(preview: &OrderPreview, with_facts: bool) -> String {
     let mut lines = vec![("Node", preview.node.as_ref().map_or("", label).to_owned())];
     lines.extend(summary(preview));
     if !preview.disks.is_empty() {

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use bessemer_client::Error;
 use bessemer_proto::message;
 use bessemer_proto::v1::health_check::{CallBack, Kind};
 use bessemer_proto::v1::{
-    CreateRolloutRequest, GetRolloutRequest, HealthCheck, Rollout, RolloutSpec,
+    CreateRolloutRequest, GetRolloutRequest, HealthCheck, Rollout, RolloutNode, RolloutSpec,
 };
 
 use super::{follow, label, status, view};
@@ -14,8 +15,9 @@ use crate::commands::node::deploy::{DeploymentArguments, NodeNetworkData, Reset}
 use crate::commands::node::preview;
 use crate::commands::node::selection::{INCLUDE_ALLOCATED, Selection};
 use crate::commands::older_members;
+use crate::confirm;
 use crate::failure::Failure;
-use crate::output::print;
+use crate::output::{escaped, print};
 use crate::session::Session;
 
 /// Options of `rollout plan` and `rollout apply`.
@@ -134,25 +136,56 @@ impl RolloutArguments {
         })
     }
 
-    async fn preview(
+    /// A request for the turn of each node that the plan includes.
+    fn turns(
         &self,
-        session: &Session,
         mut request: CreateRolloutRequest,
         plan: &Rollout,
-    ) -> Result<(), Failure> {
+    ) -> Result<Vec<CreateRolloutRequest>, Failure> {
         let image = request.spec.as_mut().and_then(|spec| spec.deployment.as_mut()?.image.as_mut());
         if let Some((argument, image)) = self.image.as_deref().zip(image) {
             crate::commands::upload::add_digest(argument, image)?;
         }
         request.nodes.clear();
-        let pending =
-            plan.status.iter().flat_map(|it| &it.nodes).filter(|it| it.state == "pending");
-        let turns = pending.map(|it| {
-            let turn = CreateRolloutRequest { nodes: vec![it.node_id.clone()], ..request.clone() };
-            session.client.preview_rollout_turn(turn)
-        });
-        preview::append(session, turns).await
+        let turn =
+            |id: &String| CreateRolloutRequest { nodes: vec![id.clone()], ..request.clone() };
+        Ok(pending(plan).map(|it| turn(&it.node_id)).collect())
     }
+
+    /// Shows the previews, and asks once. A rollout is bound to its nodes and its image only from
+    /// its start, so the previews must be the same after the answer.
+    async fn confirm(
+        &self,
+        session: &Session,
+        request: &CreateRolloutRequest,
+        plan: &Rollout,
+    ) -> Result<(), Failure> {
+        let turns = self.turns(request.clone(), plan)?;
+        let read = async || {
+            let requests = turns.iter().map(|it| session.client.preview_rollout_turn(it.clone()));
+            let previews = preview::fetch(requests).await.into_iter();
+            let text = |it: Result<_, Error>| match it {
+                Ok(preview) => preview::text(&preview, false),
+                Err(error) => format!("warning: {error}\n\n"),
+            };
+            previews.map(text).collect::<String>()
+        };
+        let shown = read().await;
+        eprint!("\n{}", escaped(&shown));
+        let names: Vec<_> = pending(plan)
+            .map(|it| if it.name.is_empty() { &*it.node_id } else { &it.name })
+            .collect();
+        confirm::action(if self.rebuild { "rebuild" } else { "deploy" }, &names)?;
+        if read().await != shown {
+            let message = "a node or the image has changed since the preview; nothing was done";
+            return Err(Failure::refused(message).hint("repeat the command for a new preview"));
+        }
+        Ok(())
+    }
+}
+
+fn pending(plan: &Rollout) -> impl Iterator<Item = &RolloutNode> {
+    plan.status.iter().flat_map(|it| &it.nodes).filter(|it| it.state == "pending")
 }
 
 impl Apply {
@@ -201,7 +234,9 @@ impl Apply {
         }
 
         if is_dry_run {
-            return self.asked.preview(session, request, &plan).await.map(|()| None);
+            let turns = self.asked.turns(request, &plan)?.into_iter();
+            let previews = turns.map(|it| session.client.preview_rollout_turn(it));
+            return preview::append(session, previews).await.map(|()| None);
         }
         let count = status(&plan).pending_count as usize;
         if count > self.max_nodes {
@@ -212,6 +247,11 @@ impl Apply {
             return Err(
                 Failure::refused(message).hint("nothing was done; raise --max-nodes to allow this")
             );
+        }
+        if session.asks && count > 0 {
+            Box::pin(self.asked.confirm(session, &request, &plan)).await?;
+            // A node that the plan skips must not join after the question.
+            request.nodes = pending(&plan).map(|it| it.node_id.clone()).collect();
         }
         let image = request.spec.as_mut().and_then(|spec| spec.deployment.as_mut()?.image.as_mut());
         if let Some((argument, image)) = self.asked.image.as_deref().zip(image) {

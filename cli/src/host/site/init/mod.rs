@@ -24,6 +24,7 @@ use bessemer_proto::v1::ListMembersRequest;
 use super::{configs, context, ready};
 use crate::commands::cluster::recover::accepts_connections;
 use crate::failure::Failure;
+use crate::files::context::{Context, make_current};
 use crate::host::{addresses, ramdisk};
 use crate::output::print;
 
@@ -101,7 +102,8 @@ struct Setup {
 }
 
 impl Init {
-    pub(crate) async fn run(self) -> Result<(), Failure> {
+    /// `confirm` is stored in the administrator's context.
+    pub(crate) async fn run(self, confirm: Option<bool>) -> Result<(), Failure> {
         if let Some(backup) = self.restore.clone().filter(|_| self.drill) {
             return Box::pin(self.drill(&backup)).await;
         }
@@ -130,7 +132,7 @@ impl Init {
         };
         let own = setup.own.clone();
         let changed = self.write(setup, ramdisk_dir.as_deref())?;
-        crate::files::context::make_current("site", context::of(dirs, &own))?;
+        make_current("site", Context { confirm, ..context::of(dirs, &own) })?;
         // After the files, which keep the member from founding a cluster if this fails.
         if let Some(restoration) = restoration {
             restoration.run(dirs, &own)?;

@@ -1,0 +1,76 @@
+//! Prompts for confirmation before data is destroyed.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+
+use crate::failure::Failure;
+use crate::output::escaped;
+
+/// Maximum number of names in the prompt.
+const NAMES_MAX: usize = 10;
+
+const ANSWER_BYTES_MAX: u64 = 256;
+
+/// The terminal on which a person can answer, if there is one.
+pub(crate) fn terminal(is_stdin_used: bool) -> Option<Box<dyn Read>> {
+    match is_stdin_used.then(|| File::open("/dev/tty")) {
+        _ if !io::stderr().is_terminal() => None,
+        Some(Ok(terminal)) => Some(Box::new(terminal)),
+        None if io::stdin().is_terminal() => Some(Box::new(io::stdin())),
+        Some(Err(_)) | None => None,
+    }
+}
+
+/// The question of `apply`. Returns if the person agrees.
+pub(crate) fn destruction(names: &[&str], terminal: impl Read) -> Result<(), Failure> {
+    let question = format!("This destroys the data on the disks of {}. Continue?", listed(names));
+    ask(&question, terminal).map_err(|it| it.hint("--yes skips the question"))
+}
+
+/// The question of `--confirm`, below a preview. `action` is a verb such as `undeploy`.
+pub(crate) fn action(action: &str, names: &[&str]) -> Result<(), Failure> {
+    ask(&question(action, names), io::stdin())
+}
+
+fn question(action: &str, names: &[&str]) -> String {
+    let (first, rest) = action.split_at(1);
+    let noun = if names.len() == 1 { "node" } else { "nodes" };
+    format!("{}{rest} {} {noun} ({})?", first.to_uppercase(), names.len(), listed(names))
+}
+
+fn listed(names: &[&str]) -> String {
+    let shown = names[..names.len().min(NAMES_MAX)].join(", ");
+    match names.len().saturating_sub(NAMES_MAX) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}
+
+fn ask(question: &str, terminal: impl Read) -> Result<(), Failure> {
+    eprint!("{} [y/N] ", escaped(question));
+    let mut answer = String::new();
+    let read = BufReader::new(terminal.take(ANSWER_BYTES_MAX)).read_line(&mut answer);
+    if read.is_ok() && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
+        return Ok(());
+    }
+    Err(Failure::refused("not confirmed; nothing was done"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn question_counts_all_nodes_and_names_some() {
+        assert_eq!(question("power off", &["a"]), "Power off 1 node (a)?");
+        let expected = "Undeploy 12 nodes (a, a, a, a, a, a, a, a, a, a and 2 more)?";
+        assert_eq!(question("undeploy", &["a"; 12]), expected);
+    }
+
+    #[test]
+    fn only_yes_confirms() {
+        let answers = ["y\n", " YES\n", "\n", "", "no\n", "yy\n"];
+        let confirms = answers.map(|it| ask("?", it.as_bytes()).is_ok());
+        assert_eq!(confirms, [true, true, false, false, false, false]);
+    }
+}
