@@ -26,6 +26,7 @@ use crate::commands::secrets::SecretsCommand;
 use crate::commands::support_bundle::SupportBundle;
 use crate::commands::template::{Kind, TemplateCommand};
 use crate::commands::token::TokenCommand;
+use crate::commands::version::Version;
 use crate::commands::volume::VolumeCommand;
 use crate::failure::Failure;
 use crate::files::context::{self, Context, ContextCommand};
@@ -191,6 +192,8 @@ enum Command {
     Context(ContextCommand),
     /// Collect diagnostics into one archive.
     SupportBundle(SupportBundle),
+    /// Show the versions of this program and of the cluster's processes.
+    Version(Version),
     /// Write manual pages, one for each command
     Manual {
         /// Output directory, such as /usr/local/share/man/man1.
@@ -248,6 +251,7 @@ impl CommandLine {
                 command.run(self.global.said(), format)
             }
             Command::SupportBundle(bundle) => bundle.run(&session()?).await,
+            Command::Version(version) => version.run(session, self.global.output).await,
             Command::Completion { shell } => completion(shell),
             Command::Manual { directory } => manual(&directory),
         }

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use bessemer_runtime::text::mark_empty;
 
 use crate::output::escaped;
+use crate::output::quantity::with_units;
 
 /// The exit codes that `--help` documents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,7 +96,7 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "error: {}", escaped(&self.message))?;
-        self.hints.iter().try_for_each(|hint| write!(f, "\nhint: {}", escaped(hint)))
+        write!(f, "error: {}", escaped(&with_units(&self.message)))?;
+        self.hints.iter().try_for_each(|hint| write!(f, "\nhint: {}", escaped(&with_units(hint))))
     }
 }

@@ -6,6 +6,7 @@ mod commands;
 mod confirm;
 mod failure;
 mod files;
+mod help;
 mod host;
 mod output;
 mod progress;
@@ -45,8 +46,11 @@ fn main() -> ExitCode {
     let result = if is_agent() {
         run(Builder::new_multi_thread().worker_threads(AGENT_THREADS), agent())
     } else {
-        let command_line = CommandLine::parse();
-        run(&mut Builder::new_multi_thread(), command_line.run())
+        let arguments: Vec<_> = std::env::args_os().collect();
+        match CommandLine::try_parse_from(&arguments) {
+            Ok(command_line) => run(&mut Builder::new_multi_thread(), command_line.run()),
+            Err(error) => return help::report(error, &arguments),
+        }
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

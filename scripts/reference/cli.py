@@ -26,14 +26,16 @@ def describe(programs: Path, command: list[str]) -> Iterator[str]:
     about, rest = text.split("Usage: ", 1)
     parts = re.split(r"^(\S.*):$", rest, flags=re.MULTILINE)
     sections = dict(zip(parts[1::2], parts[2::2], strict=True))
-    subcommands = re.findall(r"^  (\S+)", sections.pop("Commands", ""), re.MULTILINE)
+    groups = [sections.pop(title) for title in list(sections) if title.lower().endswith("commands")]
+    subcommands = re.findall(r"^  (\S+)", "".join(groups), re.MULTILINE)
     sections.pop("Exit codes", None)
+    sections.pop("Examples", None)
     if len(command) > 1:
         sections.pop("Global options", None)
 
     yield f"{'##' if len(command) <= 2 else '###'} `{' '.join(command)}`"
-    yield about.strip().rstrip(".") + "."
-    yield "    " + parts[0].strip()
+    yield re.sub(r"(?<!\n)\n(?!\n)", " ", about.strip()).rstrip(".") + "."
+    yield "    " + " ".join(parts[0].split())
     if rows := [row for section in sections.values() for row in options(section)]:
         yield table(["argument", "description"], rows)
     for name in subcommands:
@@ -46,9 +48,10 @@ def options(section: str) -> Iterator[tuple[str, str]]:
         name, description = re.split(r"\s{2,}|$", entry.strip(), maxsplit=1)
         if name in ("-h, --help", "-V, --version"):
             continue
+        description = re.sub(r"\n +(?!- )(?=\S)", " ", description.replace("Possible values:", ""))
         description = re.sub(r"\[env: (\w+)=?\]", r"\n\nVariable: `\1`", description)
         description = re.sub(r"\[default: ([^\]]*)\]", r"\n\nDefault: \1", description)
         description = re.sub(r"\[possible values: ([^\]]*)\]", r"\n\nValues: \1", description)
-        description = re.sub(r"^ +- (\S+):", r"\n`\1`:", description.replace("Possible values:", ""), flags=re.M)
+        description = re.sub(r"^ +- (\S+):", r"\n`\1`:", description, flags=re.M)
         sentences = [part.strip().rstrip(".") + "." for part in re.split(r"\n\s*\n", description) if part.strip()]
         yield f"`{name}`", " ".join(sentences)

@@ -26,4 +26,5 @@ pub(crate) mod support_bundle;
 pub(crate) mod template;
 pub(crate) mod token;
 pub(crate) mod upload;
+pub(crate) mod version;
 pub(crate) mod volume;

@@ -28,20 +28,24 @@ impl Table {
 
     /// The lines, each ended by a newline and without trailing blanks.
     pub(crate) fn render(&self) -> String {
-        let widths: Vec<usize> = (0..self.headings.len())
-            .map(|column| {
-                let cells = self.rows.iter().map(|row| &row[column]);
-                cells
-                    .chain([&self.headings[column]])
-                    .map(|cell| measure_text_width(cell))
-                    .max()
-                    .unwrap_or_default()
-            })
-            .collect();
+        self.render_part(&mut Vec::new())
+    }
+
+    /// The next part of a table that is printed as it grows. `widths` are those of the earlier
+    /// parts, and only the first part has the headings.
+    pub(crate) fn render_part(&self, widths: &mut Vec<usize>) -> String {
+        let headings = widths.is_empty().then_some(&self.headings);
+        widths.resize(self.headings.len(), 0);
+        let rows = || headings.into_iter().chain(&self.rows);
+        for row in rows() {
+            for (cell, width) in row.iter().zip(widths.iter_mut()) {
+                *width = measure_text_width(cell).max(*width);
+            }
+        }
         let mut text = String::new();
-        for row in std::iter::once(&self.headings).chain(&self.rows) {
+        for row in rows() {
             let mut line = String::new();
-            for (cell, width) in row.iter().zip(&widths) {
+            for (cell, width) in row.iter().zip(widths.iter()) {
                 let padding = width - measure_text_width(cell) + GAP;
                 write!(line, "{cell}{:padding$}", "").expect("writing to a String cannot fail");
             }

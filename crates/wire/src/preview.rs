@@ -72,7 +72,7 @@ pub fn summary(preview: &v1::OrderPreview) -> Vec<(&'static str, String)> {
         lines.push(("Note", format!("{name} is {}: {}", row.fate, row.reason)));
     }
     lines.retain(|(_, value)| !value.is_empty());
-    lines
+    lines.into_iter().map(|(label, value)| (label, quantity::with_units(&value))).collect()
 }
 
 fn running(status: &v1::NodeStatus) -> String {

@@ -25,6 +25,31 @@ pub fn bytes(count: u64) -> String {
     }
 }
 
+/// The text with each `N bytes` of a MiB or more as [`bytes`] shows it. Events keep the exact number.
+/// So does a text in which two different sizes would look the same.
+#[must_use]
+pub fn with_units(text: &str) -> String {
+    const SUFFIX: &str = " bytes";
+    let mut shown = std::collections::BTreeMap::new();
+    let mut result = String::new();
+    for part in text.split_inclusive(SUFFIX) {
+        let number = part.strip_suffix(SUFFIX).and_then(|rest| {
+            let before = rest.trim_end_matches(|it: char| it.is_ascii_digit());
+            let count = rest[before.len()..].parse::<u64>().ok().filter(|it| *it >= 1 << 20)?;
+            Some((before, count))
+        });
+        let Some((before, count)) = number else {
+            result.push_str(part);
+            continue;
+        };
+        if *shown.entry(bytes(count)).or_insert(count) != count {
+            return text.to_owned();
+        }
+        result.extend([before, &bytes(count)]);
+    }
+    result
+}
+
 /// `350ms`, `3.2s`, `3m12s`, `2h05m`, `3d04h`: how long something takes.
 #[must_use]
 pub fn duration(duration: Duration) -> String {
@@ -101,6 +126,14 @@ pub fn reading(sensor: &bessemer_proto::v1::SensorReading) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn with_units_rounds_large_sizes_unless_two_would_look_equal() {
+        let text = "4294967296 bytes do not fit a (335544320 bytes), with sectors of 512 bytes";
+        assert_eq!(with_units(text), "4.0 GiB do not fit a (320 MiB), with sectors of 512 bytes");
+        let close = "4294967297 bytes do not fit 4294967296 bytes";
+        assert_eq!(with_units(close), close);
+    }
 
     #[test]
     fn bytes_keep_three_places_and_never_reach_1024() {

@@ -43,7 +43,7 @@ def parse(text: str) -> Help:
             result.required = [re.findall(r"--[\w-]+", group) for group in groups]
         elif re.fullmatch(r"[A-Z][\w ]*:", line):
             section, entry = line, Entry("")
-        elif section == "Commands:":
+        elif section.lower().endswith("commands:"):
             result.commands += [name for name in re.findall(r"^  ([a-z][\w-]*)", line) if name != "help"]
         elif match := re.match(r"(?:  (-\w), | {6})(--[\w-]+)(?:\.\.\.)?( \[?<|\[?=)?", line):
             entry = result.flags[match[2]] = Entry(match[2], match[1], bool(match[3]), line)

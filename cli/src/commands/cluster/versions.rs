@@ -19,7 +19,7 @@ pub(crate) async fn fetch(client: &Client) -> Result<Option<Versions>, Error> {
     }
 }
 
-pub(super) fn feature_level(versions: Option<&Versions>) -> String {
+pub(crate) fn feature_level(versions: Option<&Versions>) -> String {
     match versions {
         None => "unknown: this member is too old to report it".to_owned(),
         Some(versions) if versions.feature_level < versions.supported_feature_level => format!(
@@ -30,7 +30,7 @@ pub(super) fn feature_level(versions: Option<&Versions>) -> String {
     }
 }
 
-pub(super) fn table(versions: &Versions) -> String {
+pub(crate) fn table(versions: &Versions) -> String {
     let mut table = Table::new(["PROCESS", "NAME", "VERSION"]);
     for process in &versions.processes {
         let version = match process.version.as_str() {

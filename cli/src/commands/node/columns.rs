@@ -31,10 +31,11 @@ pub(crate) const NODES: View<Node> = View {
         },
         Column { title: "OWNER", wide: true, cell: |node, _| spec(node).owner.clone() },
         Column { title: "VERSION", wide: true, cell: |node, _| node.version.to_string() },
+        Column { title: "ADDRESS", wide: true, cell: |node, _| addresses(node) },
         Column {
             title: "LAST ERROR",
             wide: false,
-            cell: |node, _| status(node).last_error.clone(),
+            cell: |node, _| quantity::with_units(&status(node).last_error),
         },
     ],
     name: |node| super::label(node).to_owned(),
@@ -84,6 +85,16 @@ fn progress(node: &Node) -> String {
         }
         None => step.name.clone(),
     }
+}
+
+/// The addresses that the deployed system has reported, or else those of an idle agent.
+fn addresses(node: &Node) -> String {
+    let status = status(node);
+    let of_system = status.deployment.iter().flat_map(|it| &it.addresses);
+    let inventory = status.inventory.iter().filter(|_| status.idle_until.is_some());
+    let of_agent = inventory.flat_map(|it| &it.interfaces).flat_map(|it| &it.addresses);
+    let all = of_system.chain(of_agent).map(|it| it.split('/').next().unwrap_or_default());
+    all.filter(|it| !it.starts_with("fe80:")).collect::<Vec<_>>().join(",")
 }
 
 /// The last path segment of the image's source.
@@ -190,7 +201,8 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
     fields.push(("Created", quantity::instant(metadata.created_at.as_ref())));
     fields.push(("Updated", quantity::instant(metadata.updated_at.as_ref())));
     fields.push(("Version", node.version.to_string()));
-    fields
+    fields.retain(|(_, value)| !value.is_empty());
+    fields.into_iter().map(|(title, value)| (title, quantity::with_units(&value))).collect()
 }
 
 fn array(array: &bessemer_proto::v1::RaidArray) -> String {
@@ -332,7 +344,8 @@ fn inventory(status: &NodeStatus) -> String {
         inventory.cpu_model,
         quantity::bytes(inventory.memory_bytes)
     )];
-    lines.extend(inventory.disks.iter().map(|disk| {
+    // The survey lists the disks.
+    lines.extend(inventory.disks.iter().filter(|_| status.survey.is_empty()).map(|disk| {
         format!("disk {}  {}  {}", disk.name, quantity::bytes(disk.size_bytes), disk.model)
             .trim_end()
             .to_owned()
@@ -428,6 +441,22 @@ m1        deploy failed   off       -                3m        -                
 3f1c7a52  wait call-back  on → off  write_image 45%  3m        debian-12.qcow2  -          -
 ";
         assert_eq!(table, expected);
+    }
+
+    #[test]
+    fn details_omit_empty_fields() {
+        let fields = details(&nodes()[0], SystemTime::UNIX_EPOCH);
+        assert!(fields.iter().all(|(_, value)| !value.is_empty()), "{fields:?}");
+        assert!(fields.contains(&("Last error", "checksum is wrong".to_owned())));
+    }
+
+    #[test]
+    fn wide_list_has_the_address_of_the_system() {
+        let mut node = nodes().remove(1);
+        node.status.as_mut().unwrap().deployment.as_mut().unwrap().addresses =
+            vec!["10.0.7.100".to_owned(), "fe80::1".to_owned()];
+        let table = NODES.table(&[node], true, SystemTime::UNIX_EPOCH).render();
+        assert!(table.contains(" ADDRESS ") && table.contains(" 10.0.7.100 "), "{table}");
     }
 
     #[test]

@@ -1,9 +1,10 @@
-//! `node history`: a node's events, with their times and the intervals between them.
+//! `node history`: a node's operations and steps, or all of its events.
 
 use bessemer_client::Client;
 use bessemer_proto::v1::{Event, EventFilter, ListEventsRequest};
 use serde_json::Value;
 
+use super::operations::operations;
 use crate::commands::event::{Printed, Record, describe};
 use crate::failure::Failure;
 use crate::output::{Table, print, quantity};
@@ -17,6 +18,9 @@ const PAGE_SIZE: u32 = 1000;
 pub(crate) struct History {
     /// Name or id
     node: String,
+    /// Show every event. JSON and YAML always have them all.
+    #[arg(long)]
+    events: bool,
 }
 
 impl History {
@@ -25,7 +29,8 @@ impl History {
         if session.format.is_data() {
             return session.format.data(&events.iter().map(Printed::new).collect::<Vec<_>>());
         }
-        print(&timeline(&events).render())
+        let table = if self.events { timeline(&events) } else { operations(&events) };
+        print(&table.render())
     }
 }
 
@@ -51,7 +56,7 @@ pub(crate) async fn of_node(client: &Client, node: &str) -> Result<Vec<Event>, F
 }
 
 /// One line for each event.
-pub(crate) fn timeline(events: &[Event]) -> Table {
+fn timeline(events: &[Event]) -> Table {
     let mut table = Table::new(["TIME", "AFTER", "EVENT", "WHAT", "BY"]);
     let mut before: Option<&Event> = None;
     for event in events {

@@ -16,6 +16,7 @@ pub(crate) mod history;
 mod import;
 mod logs;
 mod management;
+pub(crate) mod operations;
 pub(crate) mod order;
 mod power;
 pub(crate) mod preview;
@@ -31,6 +32,7 @@ pub(crate) mod steps;
 mod validate;
 mod vif;
 pub(crate) mod wait;
+mod watch;
 
 use bessemer_proto::v1::Node;
 use clap::Subcommand;
@@ -106,7 +108,7 @@ pub(crate) enum NodeCommand {
     Maintenance(power::Maintenance),
     /// Report the settings that a node lacks for each operation. Changes nothing.
     Validate(validate::Validate),
-    /// Show a node's event history.
+    /// Show a node's operations and their steps, or all of its events.
     History(history::History),
     /// Show the firmware versions and BIOS settings last read from the BMC.
     Firmware(firmware::Firmware),

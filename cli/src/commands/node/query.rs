@@ -66,6 +66,9 @@ pub(crate) struct List {
     /// Filter by a selector, such as `extra.rack in (r1,r2),trait!=CUSTOM_GPU`.
     #[arg(long, value_name = "SELECTOR")]
     select: Option<Selector>,
+    /// After the list, print each node again when it changes, until Ctrl-C.
+    #[arg(short, long)]
+    watch: bool,
 }
 
 impl List {
@@ -94,6 +97,9 @@ impl List {
         let selector = self.select.unwrap_or_default();
         super::selection::warn_of(session, &selector).await;
         let filter = with_selector(filter, selector);
+        if self.watch {
+            return Box::pin(super::watch::run(session, filter)).await;
+        }
         session.format.list(&session.client.all_nodes(&filter).await?, &NODES)
     }
 }
@@ -131,6 +137,7 @@ impl Show {
         let health = tokio::time::timeout(HEALTH_TIMEOUT, health).await.ok().and_then(Result::ok);
         let mut shown = (NODES.fields)(&node, std::time::SystemTime::now());
         shown.extend(health.iter().flat_map(super::health::summary));
+        shown.retain(|(_, value)| !value.is_empty());
         crate::output::print(&crate::output::fields(&shown))
     }
 }

@@ -208,6 +208,6 @@ pub(super) fn warn(node: &Node, shown: &[String]) {
 
 pub(super) fn print_warnings<'a>(node: &Node, warnings: impl Iterator<Item = &'a String>) {
     for warning in warnings {
-        eprintln!("warning: {}: {}", super::label(node), escaped(warning));
+        eprintln!("warning: {}: {}", super::label(node), escaped(&quantity::with_units(warning)));
     }
 }

@@ -29,6 +29,7 @@ use crate::arguments::to_struct;
 use crate::commands::event::verify;
 use crate::commands::image_argument::{ImageDigest, source_url};
 use crate::commands::node::history;
+use crate::commands::node::operations::operations;
 use crate::failure::Failure;
 use crate::files::sample;
 use crate::host::dev::{Cluster, ClusterConfig};
@@ -293,7 +294,7 @@ async fn print_results(
     if let Some(first) = nodes.first() {
         let name = crate::commands::node::label(first);
         let events = history::of_node(client, name).await?;
-        print(&format!("\nWhat happened to {name}:\n\n{}", history::timeline(&events).render()))?;
+        print(&format!("\nWhat happened to {name}:\n\n{}", operations(&events).render()))?;
     }
     print(&format!("\n{}\n", report::machines(nodes, checked).render()))
 }

@@ -259,6 +259,7 @@ pub(super) fn natural_key(text: &str) -> Vec<(usize, Vec<u8>)> {
 
 /// A message, with the parts in backticks as code.
 pub(super) fn with_code(message: &str) -> Markup {
+    let message = bessemer_wire::quantity::with_units(message);
     html! {
         @for (index, part) in message.split('`').enumerate() {
             @if index % 2 == 1 { code { (part) } } @else { (part) }

@@ -1,0 +1,111 @@
+use clap::Parser;
+use console::{measure_text_width, strip_ansi_codes};
+
+use super::layout::WIDTH;
+use super::page::SHORT_LINES_MAX;
+use super::*;
+
+fn paths<'a>(path: &[&'a Command]) -> Vec<Vec<&'a Command>> {
+    let below =
+        path[path.len() - 1].get_subcommands().flat_map(|it| paths(&[path, &[it]].concat()));
+    std::iter::once(path.to_vec()).chain(below).collect()
+}
+
+fn help(line: &str) -> String {
+    let arguments: Vec<_> = line.split(' ').map(OsString::from).collect();
+    strip_ansi_codes(&requested(&arguments)).into_owned()
+}
+
+#[test]
+fn every_page_fits_its_limits() {
+    let root = CommandLine::command();
+    for path in paths(&[&root]) {
+        let short = render(&path, false);
+        assert!(short.lines().count() <= SHORT_LINES_MAX, "{short}");
+        for line in short.lines().chain(render(&path, true).lines()) {
+            assert!(measure_text_width(line) <= WIDTH, "{line}");
+        }
+    }
+}
+
+#[test]
+fn every_page_names_all_of_its_options_and_commands() {
+    let root = CommandLine::command();
+    for path in paths(&[&root]) {
+        let command = path[path.len() - 1];
+        let options = command.get_arguments().filter(|it| !it.is_hide_set() && !it.is_global_set());
+        let options = options.filter_map(|it| Some(format!("--{}", it.get_long()?)));
+        let commands = command.get_subcommands().map(|it| it.get_name().to_owned());
+        let names: Vec<_> = options.chain(commands).collect();
+        for page in [render(&path, false), render(&path, true)] {
+            let words: Vec<_> = page.split([' ', '\n', ',', '[']).collect();
+            assert!(names.iter().all(|it| words.contains(&it.as_str())), "{names:?}\n{page}");
+        }
+    }
+}
+
+#[test]
+fn topics_name_only_what_exists() {
+    let root = CommandLine::command();
+    for (path, topic) in topics() {
+        let command = path.split_whitespace().try_fold(&root, |it, name| it.find_subcommand(name));
+        let command = command.expect(&path);
+        let mut grouped: Vec<_> = topic.groups.iter().flat_map(|it| &it.1).collect();
+        let mut all: Vec<_> = command.get_subcommands().map(Command::get_name).collect();
+        grouped.sort();
+        all.sort_unstable();
+        assert!(grouped.is_empty() || grouped == all, "{path}: {grouped:?}");
+        for long in &topic.common {
+            assert!(
+                command.get_arguments().any(|it| it.get_long() == Some(long)),
+                "{path}: {long}"
+            );
+        }
+    }
+}
+
+#[test]
+fn every_example_parses() {
+    for topic in topics().into_values() {
+        let examples = topic.examples.replace("\\\n", " ");
+        for line in examples.lines().filter(|it| !it.starts_with('#')) {
+            let words = line.split('\'').enumerate().flat_map(|(index, part)| match index % 2 {
+                0 => part.split_whitespace().collect(),
+                _ => vec![part],
+            });
+            if let Err(error) = CommandLine::try_parse_from(words) {
+                panic!("{line}\n{error}");
+            }
+        }
+    }
+}
+
+#[test]
+fn help_is_that_of_the_command_before_it() {
+    for (line, usage, is_long) in [
+        ("bessemer node deploy m1 -h", "bessemer node deploy ", false),
+        ("bessemer --context node image --help", "bessemer image ", true),
+        ("bessemer --confirm node --help list", "bessemer node [", true),
+        ("bessemer help node list", "bessemer node list ", true),
+        ("bessemer -o json node", "bessemer node [", false),
+    ] {
+        let page = help(line);
+        assert!(page.contains(&format!("Usage: {usage}")), "{line}\n{page}");
+        assert_eq!(page.contains("Global options:"), is_long, "{line}");
+    }
+}
+
+#[test]
+fn global_options_are_described_once() {
+    let description = "URL of a member of the cluster";
+    assert!(help("bessemer --help").contains(description));
+    assert!(!help("bessemer node deploy --help").contains(description));
+}
+
+#[test]
+fn release_suggests_undeploy() {
+    let mut error = CommandLine::try_parse_from(["bessemer", "node", "release"]).unwrap_err();
+    suggest_synonym(&mut error);
+    let text = error.to_string();
+    assert!(text.contains("node undeploy") && !text.contains("delete"), "{text}");
+}
