@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use bessemer_host::files::HostDirs;
 use clap::builder::BoolishValueParser;
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
@@ -28,12 +29,13 @@ use crate::commands::template::{Kind, TemplateCommand};
 use crate::commands::token::TokenCommand;
 use crate::commands::version::Version;
 use crate::commands::volume::VolumeCommand;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::files::context::{self, Context, ContextCommand};
 use crate::host::demo::Demo;
 use crate::host::dev::Dev;
 use crate::host::pki::PkiCommand;
 use crate::host::qualify::Qualify;
+use crate::host::site;
 use crate::output::{Format, print};
 use crate::session::{Credentials, Session};
 
@@ -111,9 +113,9 @@ struct Global {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Set up a secure site on this host, or add this host to one, and start it. Safe to repeat
-    Init(crate::host::site::Init),
+    Init(site::Init),
     /// Run the services that `init` has set up, in the foreground
-    Serve(crate::host::site::Serve),
+    Serve(site::Serve),
     /// Import nodes or settings from Ironic
     #[command(subcommand)]
     Import(crate::commands::import::ImportCommand),
@@ -208,6 +210,19 @@ enum Command {
 
 impl CommandLine {
     pub(crate) async fn run(self) -> Result<(), Failure> {
+        let Global { api, context, .. } = &self.global;
+        let is_default = api.is_empty() && context.is_none();
+        let sets_up = matches!(self.command, Command::Init(_) | Command::Serve(_));
+        Box::pin(self.dispatch()).await.map_err(|failure| {
+            let lacks_context = || context::find(None).is_ok_and(|it| it.is_none());
+            if failure.exit() == Exit::Unreachable && is_default && !sets_up && lacks_context() {
+                return site::without_context(&HostDirs::default()).unwrap_or(failure);
+            }
+            failure
+        })
+    }
+
+    async fn dispatch(self) -> Result<(), Failure> {
         let session = || self.global.session();
         match self.command {
             Command::Node(command) => Box::pin(command.run(&session()?)).await,
@@ -263,7 +278,7 @@ impl Global {
         // `--api` ignores the current context, whose credentials must not go to another cluster.
         let context = match &self.context {
             None if !self.api.is_empty() => None,
-            name => context::find(name.as_deref())?.map(crate::host::site::refresh_context),
+            name => context::find(name.as_deref())?.map(site::refresh_context),
         };
         let context =
             context.unwrap_or_else(|| Context { api: self.api.clone(), ..Context::default() });

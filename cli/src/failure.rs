@@ -24,7 +24,7 @@ pub(crate) enum Exit {
 }
 
 /// An exit code, with the message and hints for standard error.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Failure {
     exit: Exit,
     message: String,
@@ -52,6 +52,12 @@ impl Failure {
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hints.push(hint.into());
         self
+    }
+
+    /// Names the node or the BMC that it concerns.
+    #[must_use]
+    pub(crate) fn about(self, name: &str) -> Self {
+        Self { message: format!("{name}: {}", self.message), ..self }
     }
 
     /// Whether the request was refused, so that nothing has changed.

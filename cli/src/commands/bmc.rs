@@ -53,9 +53,18 @@ pub(crate) struct ProbeArguments {
 
 pub(crate) fn failure(error: HardwareError) -> Failure {
     match error {
-        HardwareError::Bmc { .. } => Failure::failed(chain(&error)),
+        HardwareError::Bmc { .. } => Failure::failed(with_login_options(&chain(&error))),
         _ => Failure::refused(chain(&error)),
     }
+}
+
+/// A BMC's error for a command that takes the login as options, and not as a node's keys.
+pub(crate) fn with_login_options(error: &str) -> String {
+    let Some((before, keys)) = error.split_once("see driver_info.redfish_username") else {
+        return error.to_owned();
+    };
+    let after = keys.find(')').map_or("", |end| &keys[end..]);
+    format!("{before}check --username, and the password in --password-file{after}")
 }
 
 /// Builds a BMC's `driver_info` from the arguments.
@@ -81,7 +90,11 @@ pub(crate) fn pin(driver_info: &mut Map<String, Value>, fingerprint: &str) {
 }
 
 pub(crate) fn succeeded(probed: ProbeBmcResponse) -> Result<ProbeBmcResponse, Failure> {
-    if probed.error.is_empty() { Ok(probed) } else { Err(Failure::failed(probed.error)) }
+    if probed.error.is_empty() {
+        Ok(probed)
+    } else {
+        Err(Failure::failed(with_login_options(&probed.error)))
+    }
 }
 
 impl BmcCommand {

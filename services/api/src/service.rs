@@ -30,6 +30,7 @@ use crate::background::{
     allocations, clocks, expiry, health, hosts, images, metrics, retention, return_guard, site,
 };
 use crate::config::Timing;
+use crate::grpc::wrong_port;
 use crate::operations::api::Api;
 use crate::operations::command_metrics::CommandMetrics;
 use crate::operations::commit::Commits;
@@ -405,13 +406,19 @@ async fn run(
     tasks.spawn(health::report(api.ledger.clone(), reporter));
     tasks.spawn(retention::run(Arc::clone(&api)));
     let (stopping, ledger) = (api.stopping.clone(), api.ledger.clone());
+    let notice = wrong_port::notice(api.config.rest_listen, api.transport.scheme());
     let service =
         GuardLayer(api.guard.clone()).layer(grpc::routes(api, raft).add_service(health).prepare());
     let protocol = Protocol::Grpc {
         streams: Some(STREAMS_PER_CONNECTION_MAX),
         frame_bytes: Some(FRAME_BYTES_MAX),
     };
-    let serving = server::serve(listener, protocol, service, stopping.clone());
+    let serving = server::serve(
+        listener.with_http_notice(&notice),
+        protocol,
+        wrong_port::around(service, &notice),
+        stopping.clone(),
+    );
     let mut server = ledger.serve(serving);
 
     let ended = tokio::select! {

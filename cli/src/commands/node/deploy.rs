@@ -214,18 +214,6 @@ impl Deploy {
     }
 }
 
-pub(super) fn with_provide_hint(error: bessemer_client::Error) -> Failure {
-    let state = match &error {
-        bessemer_client::Error::Refused(refusal) => refusal.metadata.get("state"),
-        bessemer_client::Error::Unreachable { .. } => None,
-    };
-    if state.is_some_and(|state| state == "manageable") {
-        Failure::from(error).hint("--provide cleans the node first, which erases its disks")
-    } else {
-        error.into()
-    }
-}
-
 impl Adopt {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         if self.details.wait_for_boot {

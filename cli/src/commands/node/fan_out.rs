@@ -245,6 +245,12 @@ pub(crate) fn report(
     took: Duration,
 ) -> Result<(), Failure> {
     let count = outcomes.len() + skipped;
+    if let [(name, Err(failure))] = &outcomes[..]
+        && skipped == 0
+        && session.format.is_prose()
+    {
+        return Err(failure.clone().about(name));
+    }
     let (mut nodes, mut failures) = (Vec::new(), Vec::new());
     for (name, outcome) in outcomes {
         match outcome {

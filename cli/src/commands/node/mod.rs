@@ -24,6 +24,7 @@ mod provision;
 pub(crate) mod query;
 pub(crate) mod range;
 mod raw_digest;
+pub(crate) mod refusal;
 mod rescue;
 pub(crate) mod selection;
 mod spec;

@@ -6,8 +6,8 @@ use bessemer_client::{Client, Error, Goal};
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{ImageSpec, Node, NodeOrder, PowerTarget};
 
-use super::deploy::with_provide_hint;
 use super::fan_out::{NodeRequest, Verb};
+use super::refusal::with_options;
 use super::selection::SelectedNodes;
 use super::{label, preview};
 use crate::commands::{older_members, upload};
@@ -99,18 +99,16 @@ impl Order {
             return Err(Failure::refused("--expect has fewer facts than there are nodes"));
         }
         let example = action(change.asked(String::new()));
-        let explain =
-            if matches!(example, Action::Deploy(_)) { with_provide_hint } else { Failure::from };
         let mut confirmed = BTreeMap::new();
         if let Some(verb) = question_for(&example).filter(|_| self.asks(session)) {
             let order = |node| order(action(change.asked(node)));
-            confirmed = Box::pin(confirm(session, &meant, verb, order, explain)).await?;
+            confirmed = Box::pin(confirm(session, &meant, verb, order)).await?;
         }
         let ask = async |asked: NodeRequest| {
-            let facts = confirmed.get(&asked.node).cloned().transpose().map_err(explain)?;
+            let facts = confirmed.get(&asked.node).cloned().transpose().map_err(with_options)?;
             let mut order = order(action(asked));
             order.expected_facts.extend(facts);
-            let node = Box::pin(send(&session.client, order)).await.map_err(explain)?;
+            let node = Box::pin(send(&session.client, order)).await.map_err(with_options)?;
             let goal = goal(&node);
             Ok((node, goal))
         };
@@ -144,14 +142,13 @@ async fn confirm(
     meant: &SelectedNodes,
     verb: &str,
     order: impl Fn(String) -> NodeOrder,
-    explain: fn(Error) -> Failure,
 ) -> Result<BTreeMap<String, Result<String, Error>>, Failure> {
     let nodes = meant.read(session).await?;
     let names = meant.clone().names();
     let requests = names.iter().map(|name| session.client.preview_order(order(name.clone())));
     let previews = preview::fetch(requests).await;
     if let [Err(error)] = &previews[..] {
-        return Err(explain(error.clone()));
+        return Err(with_options(error.clone()));
     }
     let mut labels = Vec::new();
     for (node, preview) in nodes.iter().zip(&previews) {

@@ -11,6 +11,7 @@ use tonic::Code;
 
 use super::columns::NODES;
 use super::label;
+use super::refusal::in_options;
 use super::selection::REQUESTS_MAX;
 use crate::failure::Failure;
 use crate::output::{Table, escaped, fields, json, print};
@@ -50,8 +51,13 @@ pub(super) async fn show(
                 return session.format.list(nodes, &NODES);
             }
             Err(Error::Refused(refusal)) => {
-                eprintln!("{}: {}", label(node), escaped(&refusal.message));
-                hints.extend(hint(&refusal));
+                let (message, remedy) = in_options(&refusal).unzip();
+                eprintln!(
+                    "{}: {}",
+                    label(node),
+                    escaped(message.as_ref().unwrap_or(&refusal.message))
+                );
+                hints.extend(remedy.or_else(|| hint(&refusal)));
                 *(if refusal.code == Code::Unavailable { &mut unchecked } else { &mut refused }) +=
                     1;
                 item["refusal"] = refusal.message.into();

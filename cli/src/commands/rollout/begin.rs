@@ -13,6 +13,7 @@ use super::{follow, label, status, view};
 use crate::arguments::{Mutation, Wait, duration};
 use crate::commands::node::deploy::{DeploymentArguments, NodeNetworkData, Reset};
 use crate::commands::node::preview;
+use crate::commands::node::refusal::with_options;
 use crate::commands::node::selection::{INCLUDE_ALLOCATED, Selection};
 use crate::commands::older_members;
 use crate::confirm;
@@ -225,7 +226,7 @@ impl Apply {
     async fn start(&self, session: &Session) -> Result<Option<Rollout>, Failure> {
         let command_id = self.mutation.command_id();
         let mut request = CreateRolloutRequest { command_id, ..self.asked.request(session).await? };
-        let plan = session.client.plan_rollout(request.clone()).await?;
+        let plan = session.client.plan_rollout(request.clone()).await.map_err(with_options)?;
         let is_dry_run = self.asked.selection.is_dry_run();
         if is_dry_run || session.format.is_prose() {
             view::show_plan(session.format, &plan)?;

@@ -4,6 +4,7 @@ use bessemer_domain::model::site::ports;
 use bessemer_host::files::{HostDirs, Membership, url};
 use bessemer_runtime::tls;
 
+use crate::failure::{Exit, Failure};
 use crate::files::context::Context;
 
 pub(super) fn of(dirs: &HostDirs, own: &Membership) -> Context {
@@ -22,4 +23,31 @@ pub(crate) fn refresh_context(mut context: Context) -> Context {
         context.cluster_id = context.cluster_id.or(own.cluster_id);
     }
     context
+}
+
+/// The failure of a user who has no context, if this host has a site.
+pub(crate) fn without_context(dirs: &HostDirs) -> Option<Failure> {
+    let message = "this host runs a site, but this user has no context for it";
+    dirs.file("api.toml").exists().then(|| {
+        Failure::new(Exit::Unreachable, message)
+            .hint("repeat the command with sudo, because `init` gave the context to root")
+            .hint(
+                "or get a token from `sudo bessemer token issue`, and use `bessemer context save`",
+            )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn user_without_a_context_is_sent_to_sudo_only_on_a_host() {
+        let directory = tempfile::tempdir().unwrap();
+        let dirs = bessemer_proto::message!(HostDirs { dir: Some(directory.path().to_owned()) });
+        assert!(without_context(&dirs).is_none());
+        std::fs::create_dir(dirs.etc()).unwrap();
+        std::fs::write(dirs.file("api.toml"), "").unwrap();
+        assert!(without_context(&dirs).unwrap().to_string().contains("with sudo"));
+    }
 }

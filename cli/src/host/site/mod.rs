@@ -7,7 +7,7 @@ mod init;
 mod ready;
 mod serve;
 
-pub(crate) use self::context::refresh_context;
+pub(crate) use self::context::{refresh_context, without_context};
 pub(crate) use self::init::Init;
 pub(crate) use self::serve::Serve;
 use crate::failure::Failure;

@@ -61,6 +61,25 @@ fn of_step_order(state: &State, node: &Node, steps: &[Step]) -> Option<String> {
     planned.ne(&listed).then(|| format!("the clean steps run in this order: {}", names.join(", ")))
 }
 
+/// The warning for the preview of a deployment that gives nobody a way to log in.
+#[must_use]
+pub fn of_login(spec: &DeploymentSpec) -> Option<String> {
+    let has_login = spec.config_drive.as_ref().is_some_and(|drive| {
+        let has_keys = ["public_keys", "keys", "admin_pass"]
+            .iter()
+            .any(|it| drive.meta_data.contains_key(*it));
+        has_keys
+            || drive.user_data.is_some()
+            || drive.vendor_data.is_some()
+            || !drive.files.is_empty()
+    });
+    (spec.deploy_interface == DeployInterface::Direct && !has_login).then(|| {
+        "the deployment has no SSH key and no user data, so nobody can log in unless the image has \
+         an account of its own; add one with --ssh-key or --user-data"
+            .to_owned()
+    })
+}
+
 /// The warning for a deployment whose system will probably have no network on these nodes.
 #[must_use]
 pub fn of_network(spec: &DeploymentSpec, nodes: &[&Node]) -> Option<String> {

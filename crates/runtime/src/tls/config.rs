@@ -15,7 +15,7 @@ use super::trust::{Callers, Own, Servers};
 use super::{Secure, ServerConfigs, Transport};
 
 /// ALPN protocol names (RFC 7301).
-const HTTP_1: &[u8] = b"http/1.1";
+pub(super) const HTTP_1: &[u8] = b"http/1.1";
 const HTTP_2: &[u8] = b"h2";
 
 /// The `[tls]` table: a service's certificate and trusted CAs. Without it, traffic is plaintext,

@@ -22,6 +22,8 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
+use super::config::HTTP_1;
+use super::notice::{Notice, is_plain_http};
 use super::places::{ConnectionLimit, ConnectionSlot};
 use super::{ServerConfigs, Transport};
 use crate::contacts::{self, Contact};
@@ -72,6 +74,7 @@ pub struct Listener {
     tcp: TcpListener,
     slots: Arc<ConnectionLimit>,
     acceptor: Option<TlsAcceptor>,
+    notice: Option<Notice>,
     handshakes: FuturesUnordered<BoxFuture<'static, Option<Stream>>>,
 }
 
@@ -105,7 +108,7 @@ impl Transport {
             let server_configs = server_configs.expect("a TLS listener has a service's transport");
             TlsAcceptor::from(Arc::clone(protocol(server_configs)))
         });
-        Listener { tcp, slots, acceptor, handshakes: FuturesUnordered::new() }
+        Listener { tcp, slots, acceptor, notice: None, handshakes: FuturesUnordered::new() }
     }
 }
 
@@ -128,7 +131,19 @@ impl Listener {
             ConnectionLimit::part_of_files(HTTP_FILE_PARTS),
             Some(TlsAcceptor::from(Arc::new(config))),
         );
-        Ok(Self { tcp, slots, acceptor, handshakes: FuturesUnordered::new() })
+        Ok(Self { tcp, slots, acceptor, notice: None, handshakes: FuturesUnordered::new() })
+    }
+
+    /// Makes a gRPC listener respond to HTTP/1 clients, with or without TLS, by status 400 and this
+    /// JSON document. They would otherwise see only a TLS alert or a closed connection.
+    #[must_use]
+    pub fn with_http_notice(self, json: &str) -> Self {
+        let acceptor = self.acceptor.map(|acceptor| {
+            let mut config = ServerConfig::clone(acceptor.config());
+            config.alpn_protocols.push(HTTP_1.to_vec());
+            TlsAcceptor::from(Arc::new(config))
+        });
+        Self { acceptor, notice: Some(Notice::new(json)), ..self }
     }
 
     /// The next established connection. Cancel-safe.
@@ -141,13 +156,12 @@ impl Listener {
                         // Best effort: a failure only adds latency.
                         connection.set_nodelay(true).ok();
                         SockRef::from(&connection).set_tcp_keepalive(&KEEPALIVE).ok();
-                        match self.acceptor.clone() {
-                            None => return Stream::plain(connection, address, slot),
-                            Some(acceptor) => {
-                                let shaken = handshake(acceptor, connection, address, slot);
-                                self.handshakes.push(Box::pin(shaken));
-                            }
+                        let (acceptor, notice) = (self.acceptor.clone(), self.notice.clone());
+                        if acceptor.is_none() && notice.is_none() {
+                            return Stream::plain(connection, address, slot);
                         }
+                        let opened = open(acceptor, notice, (connection, address, slot));
+                        self.handshakes.push(Box::pin(opened));
                     }
                     Err(error) if is_client_error(&error) => {}
                     Err(error) => {
@@ -175,6 +189,29 @@ impl Listener {
 fn is_client_error(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
+}
+
+/// `None` if the handshake fails, or the client has got the notice.
+async fn open(
+    acceptor: Option<TlsAcceptor>,
+    notice: Option<Notice>,
+    (connection, address, slot): (TcpStream, SocketAddr, ConnectionSlot),
+) -> Option<Stream> {
+    if let Some(notice) = &notice
+        && tokio::time::timeout(HANDSHAKE_LIMIT, is_plain_http(&connection)).await.ok()?
+    {
+        notice.send(connection).await;
+        return None;
+    }
+    let Some(acceptor) = acceptor else { return Some(Stream::plain(connection, address, slot)) };
+    let stream = handshake(acceptor, connection, address, slot).await?;
+    match (notice, &stream.io) {
+        (Some(notice), Io::Tls(tls)) if tls.get_ref().1.alpn_protocol() == Some(HTTP_1) => {
+            notice.send(stream).await;
+            None
+        }
+        _ => Some(stream),
+    }
 }
 
 async fn handshake(

@@ -9,6 +9,7 @@ mod config;
 mod dial;
 mod files;
 mod listen;
+mod notice;
 mod places;
 mod public;
 mod trust;

@@ -5,6 +5,7 @@ mod call;
 mod decoded_size;
 mod dispatch;
 mod quota;
+pub(crate) mod wrong_port;
 
 use std::future::ready;
 use std::sync::Arc;

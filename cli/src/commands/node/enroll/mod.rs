@@ -21,6 +21,7 @@ use super::fan_out::{Show, poll_interval, report, together};
 use super::selection::REQUESTS_MAX;
 use super::wait::follow;
 use crate::arguments::{KeyValue, to_struct};
+use crate::commands::bmc::with_login_options;
 use crate::commands::bmc::{driver_info, pin};
 use crate::failure::{Exit, Failure};
 use crate::output::escaped;
@@ -91,7 +92,8 @@ impl Enroll {
             request.machines = bmcs.iter().map(entry).collect();
             request.discover = true;
             request.manage = true;
-            for machine in session.client.enroll_machines(request).await?.machines {
+            for mut machine in session.client.enroll_machines(request).await?.machines {
+                machine.error = with_login_options(&machine.error);
                 match failure_of(&machine) {
                     Some(failure) => {
                         failures.push((bmcs[machine.index as usize].0.clone(), failure))

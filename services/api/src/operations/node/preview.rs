@@ -2,10 +2,11 @@
 
 use bessemer_domain::machine::rules::identity::{describe_change, describe_unknown};
 use bessemer_domain::model::Problem;
-use bessemer_domain::model::node::Likeness;
+use bessemer_domain::model::node::{Likeness, PlanKind};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::queries::preview::{Preview, are_facts_of, bind, preview};
 use bessemer_domain::queries::readiness;
+use bessemer_domain::queries::warnings::of_login;
 use bessemer_domain::{Cause, CommandBody, FeatureLevel, Invalid, Reason, State};
 use bessemer_proto::v1;
 use bessemer_runtime::deadline;
@@ -59,6 +60,9 @@ impl Api {
                 readiness::check_order(state, &preview.node, plan, self.ramdisks(state, node));
             unless_unidentified(checked).map_err(|problem| refusal(node, &problem))?;
         }
+        let deploys = preview.plans.iter().any(|it| it.kind == PlanKind::Deploy);
+        let deployment = preview.node.deployment.as_deref().filter(|_| deploys);
+        preview.notes.extend(deployment.and_then(|it| of_login(&it.spec)));
         preview.notes.extend(self.confirm_machine(target).await?);
         let message = self.node_message_for(requester.who.project(), state, node);
         Ok(bessemer_wire::preview::to_proto(preview, message))
