@@ -35,8 +35,12 @@ pub(super) fn add(run: &Run<'_>, server: &Server, node: Option<&v1::Node>) {
         settings.push("node set: --network-data, as given here".to_owned());
     }
     if node.is_some() && report.disks.len() > 1 {
-        let tested =
-            run.options.overwrite.as_deref().filter(|_| report.result(Check::Disk) == Outcome::Ok);
+        let tested = run
+            .options
+            .overwrite
+            .first()
+            .map(String::as_str)
+            .filter(|_| report.result(Check::Disk) == Outcome::Ok);
         let hint = quoted(&format!("serial={}", tested.unwrap_or("DISK-SERIAL")));
         settings.push(format!("node deploy: --root-device {hint}"));
     }
@@ -106,6 +110,7 @@ fn next(
     let bmc_address = options.bmc_address.map(|it| it.to_string());
     push("bmc-address", bmc_address.as_deref());
     push("network-boot", network_boot);
+    push("timeout", options.timeout.map(|it| format!("{}s", it.as_secs().max(1))).as_deref());
     options.ports.iter().for_each(|it| push("port", Some(&it.to_string())));
     words.extend(keys.iter().map(|(key, it)| option(key, options.public_value(key).unwrap_or(it))));
     words.push(format!("--reboot {}", quoted(&server.serials[0])));
@@ -119,13 +124,13 @@ fn next(
         }
         Level::Boot => {
             passed(Check::Survey)?;
-            let (serial, what) = disk_to_overwrite(&report.disks)?;
-            words.push(format!("--overwrite {}", quoted(serial)));
+            let (serials, what) = disks_to_overwrite(&report.disks)?;
+            words.extend(serials.iter().map(|it| format!("--overwrite {}", quoted(it))));
             format!("Next, the level `deploy`. It DESTROYS THE DATA on {what}:")
         }
         Level::Deploy => {
             passed(Check::Disk)?;
-            let serial = quoted(options.overwrite.as_ref()?);
+            let serial = quoted(options.overwrite.first()?);
             words.push(format!("--overwrite {serial} --erase {serial}"));
             format!(
                 "Next, the level `erase`. It ERASES all of disk {serial}, which can take hours:"
@@ -141,13 +146,21 @@ fn next(
     Some(Next { effect, command: words.join(" ") })
 }
 
-/// Among several disks, only a blank one is proposed.
-fn disk_to_overwrite(disks: &[DiskSummary]) -> Option<(&str, String)> {
-    let mut usable = disks.iter().filter(|it| it.obstacle.is_none()).peekable();
-    usable.peek()?;
-    Some(match usable.find(|it| it.contents == BLANK || disks.len() == 1) {
-        Some(disk) => (&disk.serial, format!("disk {} ({})", disk.serial, disk.contents)),
-        None => ("DISK-SERIAL", "the disk that you choose above".to_owned()),
+/// Among several disks, only a blank one is proposed, or else an array that has them all.
+fn disks_to_overwrite(disks: &[DiskSummary]) -> Option<(Vec<&str>, String)> {
+    let usable: Vec<_> = disks.iter().filter(|it| it.obstacle.is_none()).collect();
+    let is_array = usable.len() > 1 && usable[0].array_members.len() + 1 == usable.len();
+    let serials: Vec<_> = usable.iter().map(|it| it.serial.as_str()).collect();
+    serials.first()?;
+    Some(match usable.iter().find(|it| it.contents == BLANK || disks.len() == 1) {
+        Some(disk) => (vec![&disk.serial], format!("disk {} ({})", disk.serial, disk.contents)),
+        None if is_array => (serials.clone(), format!("the array of {}", serials.join(" and "))),
+        None if usable.iter().any(|it| !it.array_members.is_empty()) => {
+            let what = "the disk that you choose above.\nFor a disk of an array, repeat --overwrite \
+                        for each member";
+            (vec!["DISK-SERIAL"], what.to_owned())
+        }
+        None => (vec!["DISK-SERIAL"], "the disk that you choose above".to_owned()),
     })
 }
 

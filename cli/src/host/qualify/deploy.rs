@@ -104,7 +104,9 @@ async fn deploy(
         message!(v1::DeployNodeRequest { node: NODE.to_owned(), deployment: Some(deployment) });
     // A little less than its random half, which is always downloaded.
     services.image_port.pause_after(image.system_bytes * 45 / 100);
-    let ordered = Box::pin(disks::submit(services, disk, Action::Deploy(request))).await?;
+    let ordered =
+        Box::pin(disks::submit(services, std::slice::from_ref(disk), Action::Deploy(request)))
+            .await?;
     let mut deployed = Box::pin(run.follow(client, ordered, Goal::State("active")));
     let node = tokio::select! {
         ended = &mut deployed => ended?,

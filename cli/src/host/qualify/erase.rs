@@ -40,7 +40,9 @@ async fn erase(run: &Run<'_>, services: &Services, disk: &v1::Disk) -> Checked<(
     }
     let clean_steps = vec!["erase_devices".to_owned()];
     let request = message!(v1::CleanNodeRequest { node: NODE.to_owned(), clean_steps });
-    let ordered = Box::pin(disks::submit(services, disk, Action::Clean(request))).await?;
+    let ordered =
+        Box::pin(disks::submit(services, std::slice::from_ref(disk), Action::Clean(request)))
+            .await?;
     let cleaned = run.follow(client, ordered, Goal::State("manageable")).await;
     let request = message!(v1::GetEraseReportRequest { node: NODE.to_owned() });
     let report = client.get_erase_report(request).await;

@@ -40,12 +40,13 @@ pub(super) fn of_restart(tree: &Value, path: &str) -> Vec<String> {
 pub(super) fn refused_reads(all: &[Entry]) -> Option<String> {
     let refused =
         all.iter().filter(|it| it.method == "GET" && matches!(it.status, Some(403 | 500..)));
+    let is_forbidden = refused.clone().any(|it| it.status == Some(403));
+    let advice =
+        if is_forbidden { "check the account's role" } else { "the agent lists the disks itself" };
     let paths: BTreeSet<_> = refused.map(|it| it.path.as_str()).collect();
     (!paths.is_empty()).then(|| {
         let paths = examples(&paths);
-        format!(
-            "the BMC refused {paths}, so disks or sensors may be missing; check the account's role"
-        )
+        format!("the BMC refused {paths}, so disks or sensors may be missing; {advice}")
     })
 }
 

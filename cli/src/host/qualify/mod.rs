@@ -10,6 +10,7 @@ mod hazards;
 mod image;
 mod image_port;
 mod interrupts;
+mod log_entries;
 mod network_boot;
 mod options;
 mod pseudonyms;

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use bessemer_domain::machine::rules::observe_only;
 use bessemer_domain::model::node::{JsonMap, NodeSpec, StaticNetwork, key_problems};
@@ -9,7 +10,7 @@ use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::site::settings;
 
 use super::report::Level;
-use crate::arguments::{ArgumentError, KeyValue, read_object};
+use crate::arguments::{ArgumentError, KeyValue, duration, read_object};
 use crate::commands::bmc::driver_info;
 use crate::failure::Failure;
 use crate::host::{addresses, ramdisk};
@@ -34,9 +35,10 @@ pub(crate) struct Qualify {
     /// Level `boot`: stop the machine with this serial number, and boot the agent. Writes to no disk
     #[arg(long, value_name = "SERIAL")]
     pub(super) reboot: Option<String>,
-    /// Level `deploy`: also write a test system to the disk with this serial number. Its data is lost
+    /// Level `deploy`: also write a test system to the disk with this serial number. Its data is
+    /// lost. For a disk in a software array, repeat it for the other members; the array is lost
     #[arg(long, value_name = "SERIAL", requires = "reboot")]
-    pub(super) overwrite: Option<String>,
+    pub(super) overwrite: Vec<String>,
     /// Level `erase`: also erase all of that disk. Give its serial number again
     #[arg(long, value_name = "SERIAL", requires = "overwrite")]
     pub(super) erase: Option<String>,
@@ -56,6 +58,10 @@ pub(crate) struct Qualify {
     /// The machine's network as network_data.json, if it has no DHCP or needs a bond or VLAN
     #[arg(long, value_name = "FILE", conflicts_with = "network_boot")]
     pub(super) network_data: Option<PathBuf>,
+    /// Fail a check that takes longer, such as 15m, and restore the machine. The erasure has no
+    /// limit. Default: the conductor's limits, which give a silent machine almost two hours
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(super) timeout: Option<Duration>,
     /// The deploy ramdisk. Default: the package's
     #[arg(long, value_name = "DIR")]
     pub(super) ramdisk_dir: Option<PathBuf>,
@@ -76,8 +82,8 @@ pub(super) struct Inputs {
 }
 
 impl Qualify {
-    pub(super) const fn level(&self) -> Level {
-        match (&self.reboot, &self.overwrite, &self.erase) {
+    pub(super) fn level(&self) -> Level {
+        match (&self.reboot, self.overwrite.first(), &self.erase) {
             (_, _, Some(_)) => Level::Erase,
             (_, Some(_), _) => Level::Deploy,
             (Some(_), ..) => Level::Boot,
@@ -120,12 +126,14 @@ impl Qualify {
     }
 
     fn check(&self) -> Result<(), Failure> {
-        for (option, serial) in [("--reboot", &self.reboot), ("--overwrite", &self.overwrite)] {
-            if serial.as_ref().is_some_and(|it| it.trim().is_empty()) {
+        for (option, serials) in
+            [("--reboot", self.reboot.as_slice()), ("--overwrite", &self.overwrite)]
+        {
+            if serials.iter().any(|it| it.trim().is_empty()) {
                 return Err(Failure::refused(format!("{option} needs a serial number")));
             }
         }
-        if let Some((erased, written)) = self.erase.as_ref().zip(self.overwrite.as_ref())
+        if let Some((erased, written)) = self.erase.as_ref().zip(self.overwrite.first())
             && !is_same_serial(erased, written)
         {
             return Err(Failure::refused("--erase must name the same disk as --overwrite"));

@@ -276,15 +276,11 @@ impl Pseudonyms {
             Value::Array(items) => {
                 items.into_iter().map(|it| self.value(is_identifier, it)).collect()
             }
-            Value::Object(object) => {
-                let is_log_entry =
-                    ["Created", "EntryType"].iter().any(|it| object.contains_key(*it));
+            Value::Object(mut object) => {
+                super::log_entries::reduce(&mut object);
                 let property = |(name, value): (String, Value)| {
-                    if is_private(&name, &value, is_log_entry) {
-                        return (
-                            name,
-                            if value.is_array() { vec![MASK].into() } else { MASK.into() },
-                        );
+                    if is_private(&name, &value) {
+                        return (name, MASK.into());
                     }
                     let kind = self.kinds.0.get(&name);
                     let value =
@@ -308,11 +304,10 @@ impl Pseudonyms {
     }
 }
 
-/// Whether a property is free text or a secret that a recording does not mask.
-fn is_private(name: &str, value: &Value, is_log_entry: bool) -> bool {
+/// Whether a property is a secret that a recording does not mask.
+fn is_private(name: &str, value: &Value) -> bool {
     let text = value.as_str().filter(|it| !["", "None"].contains(it));
     match name {
-        "Message" | "MessageArgs" | "Description" => is_log_entry,
         "Image" | "ImageName" => text.is_some_and(|it| !it.contains(MASK)),
         _ => text.is_some() && name.ends_with("Pass"),
     }

@@ -1,6 +1,6 @@
 //! The state of a qualification: it runs checks, follows orders, and keeps their evidence.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
@@ -21,6 +21,12 @@ use crate::output::quantity;
 /// The interval of progress lines within one step.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
+/// A conductor adds this to the progress of a boot that has been silent for a while.
+const LIKELY_CAUSE: &str = "the likely cause";
+
+const TWO_NETWORKS: &str =
+    "If the machine and its BMC are on separate networks, give --address and --bmc-address";
+
 /// A check's value, and the text for its row.
 pub(super) type Checked<T> = Result<(T, String), Failure>;
 
@@ -32,13 +38,23 @@ pub(super) struct Run<'a> {
     pub(super) evidence: RefCell<Evidence>,
     /// The latest progress of the running check.
     progress: RefCell<String>,
+    /// The order of that check may still run, so no further one starts.
+    has_timed_out: Cell<bool>,
 }
 
 impl<'a> Run<'a> {
     pub(super) fn new(options: &'a Qualify, inputs: Inputs, interrupts: Interrupts) -> Self {
         let report = RefCell::new(Report::new(options.level()));
         let evidence = RefCell::new(Evidence::default());
-        Self { options, inputs, interrupts, report, evidence, progress: RefCell::default() }
+        Self {
+            options,
+            inputs,
+            interrupts,
+            report,
+            evidence,
+            progress: RefCell::default(),
+            has_timed_out: Cell::new(false),
+        }
     }
 
     pub(super) fn finish(self) -> (Report, Evidence) {
@@ -64,7 +80,21 @@ impl<'a> Run<'a> {
         check: Check,
         work: impl Future<Output = Checked<T>>,
     ) -> impl Future<Output = Option<T>> {
-        self.check_until(&self.interrupts.stop, check, Box::pin(work))
+        let work = Box::pin(work);
+        let limit = self.options.timeout.filter(|_| check != Check::Erasure);
+        self.check_until(&self.interrupts.stop, check, async move {
+            let Some(limit) = limit else { return work.await };
+            tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(self.time_out(limit)))
+        })
+    }
+
+    fn time_out(&self, limit: Duration) -> Failure {
+        self.has_timed_out.set(true);
+        let cause = format!("not done within --timeout {}", quantity::duration(limit));
+        match self.progress.take() {
+            progress if progress.is_empty() => Failure::failed(cause),
+            progress => Failure::failed(format!("{cause}; {progress}")),
+        }
     }
 
     /// As [`Self::check`], for work that ends early only with `end`.
@@ -74,7 +104,7 @@ impl<'a> Run<'a> {
         check: Check,
         work: impl Future<Output = Checked<T>>,
     ) -> Option<T> {
-        if self.interrupts.stop.is_cancelled() {
+        if self.interrupts.stop.is_cancelled() || self.has_timed_out.get() {
             return None;
         }
         note(&format!("checking: {}", check.name()));
@@ -128,6 +158,10 @@ impl<'a> Run<'a> {
         let mut shown = (String::new(), Instant::now());
         let show = |node: &v1::Node| {
             let Some((step, line)) = progress(node) else { return };
+            let is_silent = line.contains(LIKELY_CAUSE);
+            let step = if is_silent { format!("silent {step}") } else { step };
+            let is_unexplained = is_silent && self.options.bmc_address.is_none();
+            let line = if is_unexplained { format!("{line}. {TWO_NETWORKS}") } else { line };
             if step != shown.0 || shown.1.elapsed() >= PROGRESS_INTERVAL {
                 note(&format!("  {line}"));
                 shown = (step, Instant::now());

@@ -174,6 +174,11 @@ impl Evidence {
         format!("likely cause: {}. Seen: {}", self.cause(), self.summary())
     }
 
+    /// The observations and the likely cause, for a boot that may only be slow.
+    pub(crate) fn outlook(&self) -> String {
+        format!("{}. If nothing follows, the likely cause: {}", self.summary(), self.cause())
+    }
+
     /// The likely cause, with what to check. The latest stage that has evidence decides.
     fn cause(&self) -> String {
         if let Some(conflict) = &self.conflict {

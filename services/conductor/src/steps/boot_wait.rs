@@ -28,6 +28,9 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The interval in which the node shows what this conductor has served.
 const SHOW_INTERVAL: Duration = Duration::from_secs(1);
 
+/// After this long without progress, a boot shows its likely cause.
+const SILENCE: Duration = Duration::from_secs(30);
+
 /// Moves the step's deadline, so that it has time for a boot and then for `work`.
 pub(super) async fn allow_boot(
     context: &Context,
@@ -151,7 +154,10 @@ fn evidence(context: &Context, job: &Job) -> Evidence {
 
 async fn show(context: &Context, job: &Job) -> std::convert::Infallible {
     loop {
-        context.progress.note_boot(job.node, Some(evidence(context, job).summary()));
+        let evidence = evidence(context, job);
+        let is_silent = context.boots.with(job.node, |it| it.progress_at.elapsed() >= SILENCE);
+        let text = if is_silent { evidence.outlook() } else { evidence.summary() };
+        context.progress.note_boot(job.node, Some(text));
         sleep(SHOW_INTERVAL).await;
     }
 }
