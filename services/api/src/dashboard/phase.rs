@@ -58,6 +58,16 @@ impl Phase {
         if node.has_failed() { Self::Failed } else { Self::of(node.provision.state) }
     }
 
+    /// The provision states that it stands for, in a chart's legend.
+    pub(super) const fn title(self) -> &'static str {
+        match self {
+            Self::Idle => "enroll or manageable",
+            Self::Ready => "available",
+            Self::Busy => "in progress",
+            Self::Active | Self::Failed => self.name(),
+        }
+    }
+
     /// The name, which is also the CSS class.
     pub(super) const fn name(self) -> &'static str {
         match self {

@@ -117,7 +117,7 @@ impl Samples {
             .iter()
             .enumerate()
             .map(|(place, phase)| Line {
-                name: phase.name(),
+                name: phase.title(),
                 class: phase.name(),
                 values: self.series(|sample| sample.nodes[place] as f64),
             })
@@ -130,7 +130,7 @@ impl Samples {
         let total: f64 = completed.values.iter().sum();
         html! {
             div.charts {
-                (chart::stacked("Nodes by phase", &format!("last {}", self.span()), &phases))
+                (chart::stacked("Nodes by state", &format!("last {}", self.span()), &phases))
                 (chart::bars("Deployments completed", &format!("{total} in the last {}", self.span()), &completed))
             }
         }

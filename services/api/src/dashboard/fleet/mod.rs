@@ -100,14 +100,16 @@ pub(super) async fn page(
         (form(&state, &search, &view))
         @for warning in view.warnings(&state) { p.warning role="alert" { (warning) } }
         (filters(&state, &search, &view))
-        section.panel #map aria-label="Map of the fleet" hidden {
-            h2.hidden { "Map" }
-            div #cells {}
-            p.note #pointed aria-live="polite" { "Point at a cell, or move with the arrow keys; Enter opens the node." }
+        div.overview {
+            section.panel #map aria-label="Map of the fleet" hidden {
+                h2.hidden { "Map" }
+                div #cells {}
+                p.note #pointed aria-live="polite" { "Point at a cell, or move with the arrow keys; Enter opens the node." }
+            }
+            (layout::placed(&attention::causes(&state, view.nodes(&state), may_act(&who))))
         }
-        (layout::placed(&attention::causes(&state, view.nodes(&state), may_act(&who))))
-        (layout::placed(&charts(&dashboard)))
         (table::table(&state, &search, &view, may_act(&who)))
+        (layout::placed(&charts(&dashboard)))
     };
     let live = format!("/fleet/live?{}", search.query("", "", 0));
     page.live = Some(&live);
@@ -201,7 +203,7 @@ fn filters(state: &ClusterState, search: &Search, view: &View) -> Markup {
     }
 }
 
-/// Shown beside the map.
+/// Shown below the table.
 pub(super) fn charts(dashboard: &Dashboard) -> Section {
     Section::new("charts", dashboard.samples.fleet_charts())
 }

@@ -26,7 +26,8 @@ pub(in crate::dashboard) async fn act(
     Form(fields): Form<Fields>,
 ) -> Result<Response, Problem> {
     let action = Action::named(&action).ok_or_else(|| Problem::not_found("unknown action"))?;
-    if fields.preview {
+    // Another root disk changes the fates of the disks, and nobody has seen those yet.
+    if fields.preview || fields.root_disk != fields.previewed_disk {
         return Ok(form::page(&dashboard, &who, &node, action, &fields, None)
             .await?
             .into_response());
@@ -193,9 +194,14 @@ fn deploy(node: String, fields: &Fields) -> Result<v1::DeployNodeRequest, ApiErr
         image_type: fields.image_type.clone(),
         ..Default::default()
     };
+    let hint = fields.root_disk.split_once('=');
     let deployment = unless_empty(v1::DeploymentSpec {
         image: unless_empty(image),
         config_drive: unless_empty(drive),
+        root_device: hint
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .into_iter()
+            .collect(),
         boot_timeout_seconds: if fields.wait_for_boot { 30 * 60 } else { 0 },
         ..Default::default()
     });

@@ -43,6 +43,10 @@ pub(in crate::dashboard) struct Fields {
     pub(super) facts: String,
     /// Whether the form asks only for a new preview.
     pub(super) preview: bool,
+    /// A root device hint as `KEY=VALUE`; empty leaves the choice to the node's own rules.
+    pub(super) root_disk: String,
+    /// The value of `root_disk` for which the page showed its preview.
+    pub(super) previewed_disk: String,
     pub(super) reset_config_drive: bool,
     pub(super) reset_root_disk: bool,
     /// Whether a selection's action also applies to allocated nodes.
@@ -74,7 +78,7 @@ pub(super) async fn page(
     let id = dashboard.api.ledger.look(|state| found(state, reference))?;
     let known = known(dashboard, id)?;
     let fields = fields(dashboard, action, values, true).await;
-    let preview = preview::section(&dashboard.api, who, &[id], action, values).await;
+    let preview = preview::section(&dashboard.api, who, &[id], action, values, true).await;
     let fields = html! { (preview) (fields) };
     let title = format!("{} {}", action.title(), known.label());
     let page = Page { tab: Tab::None, title: &title, live: None, scripts: &["forms.js"] };

@@ -131,7 +131,7 @@ async fn page(
     let title = format!("{} {} {noun}", action.title(), nodes.len());
     let fields = super::form::fields(dashboard, action, values, false).await;
     let previewed: Vec<_> = nodes.iter().map(|node| node.id).collect();
-    let preview = preview::section(&dashboard.api, who, &previewed, action, values).await;
+    let preview = preview::section(&dashboard.api, who, &previewed, action, values, false).await;
     let continues = values.retry
         && action == Action::Provision(Verb::Manage)
         && nodes.iter().any(|node| retry::provides(&state, node));

@@ -27,15 +27,17 @@ pub(super) fn button(action: Action) -> Markup {
         action,
         Action::ProvideAndDeploy | Action::Provision(Verb::Deploy | Verb::Rebuild | Verb::Service)
     );
-    html! { @if has_fields { button name="preview" value="true" { "Update preview" } } }
+    html! { @if has_fields { button name="preview" value="true" formnovalidate { "Update preview" } } }
 }
 
+/// With `offers_disks`, the table of a deployment's disks lets the user choose the root disk.
 pub(super) async fn section(
     api: &Api,
     who: &Who,
     nodes: &[NodeId],
     action: Action,
     values: &Fields,
+    offers_disks: bool,
 ) -> Markup {
     let one = |node| async move {
         (node, Box::pin(preview(api, who, node, action, values.clone())).await)
@@ -53,7 +55,15 @@ pub(super) async fn section(
         facts.push(FACTS_OF_NO_NODE);
     }
     let state = api.ledger.state();
+    let deploys = matches!(
+        action,
+        Action::ProvideAndDeploy | Action::Provision(Verb::Deploy | Verb::Rebuild)
+    );
+    let choice = (deploys && offers_disks).then_some(values.root_disk.as_str());
     html! {
+        @if values.root_disk != values.previewed_disk && !values.preview {
+            p.warning role="alert" { "Nothing was done yet. Check the disks for this root disk, and confirm again." }
+        }
         @if state.feature_level() >= FeatureLevel::BINDS_ORDERS {
             input type="hidden" name="facts" value=(facts.join(" "));
         }
@@ -62,7 +72,7 @@ pub(super) async fn section(
             @match preview {
                 Ok(Some(preview)) => details.preview open[nodes.len() == 1] {
                     summary { "What happens to " (name) }
-                    (details(preview))
+                    (details(preview, choice))
                 },
                 Ok(None) => {},
                 Err(failure) => p.note {
@@ -112,16 +122,49 @@ async fn preview(
     Ok(Some(preview))
 }
 
-fn details(preview: &v1::OrderPreview) -> Markup {
+/// A hint that names only this disk, by the most lasting of its properties.
+fn hint(disk: &v1::Disk, preview: &v1::OrderPreview) -> String {
+    fn properties(it: &v1::Disk) -> [(&'static str, &String); 4] {
+        [("serial", &it.serial), ("wwn", &it.wwn), ("by_path", &it.by_path), ("name", &it.name)]
+    }
+    let all = || preview.disks.iter().flat_map(|it| &it.disk).flat_map(properties);
+    let is_unique =
+        |own: &(_, &String)| !own.1.is_empty() && all().filter(|it| it == own).count() == 1;
+    let found = properties(disk).into_iter().find(is_unique);
+    found.map(|(key, value)| format!("{key}=s== {value}")).unwrap_or_default()
+}
+
+/// `choice` is the chosen root disk, if one can be chosen.
+fn details(preview: &v1::OrderPreview, choice: Option<&str>) -> Markup {
+    let radio = |row: &v1::DiskFate, chosen: &str| {
+        let disk = row.disk.clone().unwrap_or_default();
+        let value = hint(&disk, preview);
+        html! {
+            input type="radio" name="root_disk" value=(value) checked[!value.is_empty() && value == chosen]
+                disabled[row.fate == "protected" || value.is_empty()]
+                aria-label={ "Write the image to " (disk.name) };
+        }
+    };
     html! {
         dl.facts {
             @for (label, value) in summary(preview) { div { dt { (label) } dd { (value) } } }
         }
         @if !preview.disks.is_empty() {
             table {
-                thead { tr { @for title in DISK_COLUMNS { th { (title) } } } }
-                tbody {
-                    @for row in disk_rows(preview) { tr { @for cell in row { td { (cell) } } } }
+                thead { tr {
+                    @if choice.is_some() { th { "Root" } }
+                    @for title in DISK_COLUMNS { th { (title) } }
+                } }
+                tbody { @for (cells, row) in disk_rows(preview).zip(&preview.disks) { tr {
+                    @if let Some(chosen) = choice { td { (radio(row, chosen)) } }
+                    @for cell in cells { td { (cell) } }
+                } } }
+            }
+            @if let Some(chosen) = choice {
+                input type="hidden" name="previewed_disk" value=(chosen);
+                label {
+                    input type="radio" name="root_disk" value="" checked[chosen.is_empty()];
+                    " Choose the root disk automatically"
                 }
             }
         }

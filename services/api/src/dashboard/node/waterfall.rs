@@ -92,15 +92,20 @@ impl Plan {
                 }
             },
             Event::StepCompleted { .. } => end(&mut self.steps, at, Some(("active", None))),
-            Event::StepFailed { reason, message, .. } => {
-                let cause = format!("{message} ({reason})");
-                end(&mut self.steps, at, Some(("failed", Some(cause))));
+            Event::StepFailed { step, reason, message, .. } => {
+                self.fail(step, at, format!("{message} ({reason})"));
             }
-            Event::PlanAborted { message } => {
-                end(&mut self.steps, at, Some(("failed", Some(message.clone()))));
-            }
+            Event::PlanAborted { message } => self.fail("next step", at, message.clone()),
             _ => {}
         }
+    }
+
+    /// A plan can also fail between two steps, such as when its disks are found to be unfit.
+    fn fail(&mut self, step: &str, at: Timestamp, cause: String) {
+        if self.steps.last().is_none_or(|bar| bar.to.is_some()) {
+            self.steps.push(Bar::new(step.to_owned(), "failed", at, String::new()));
+        }
+        end(&mut self.steps, at, Some(("failed", Some(cause))));
     }
 }
 
@@ -143,7 +148,7 @@ impl Scale {
         let width = (to - from).max(0.4);
         let took = bar.to.unwrap_or(self.to).since(bar.from);
         html! {
-            tr class=(kind) {
+            tr class={ (kind) @if bar.class == "failed" { " failed" } } {
                 th scope="row" { (bar.name) }
                 td.right { (quantity::duration(took)) @if bar.to.is_none() { "…" } }
                 td.bars {
@@ -151,7 +156,7 @@ impl Scale {
                         rect class={ "bar " (bar.class) } x=(format!("{:.2}", from.min(99.6))) width=(format!("{width:.2}")) y="1" height="8" rx="0.3" {}
                     }
                 }
-                td.note { (bar.cause) }
+                td.note { (quantity::with_units(&bar.cause)) }
             }
         }
     }
