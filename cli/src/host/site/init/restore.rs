@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use bessemer_api::MemberId;
 use bessemer_api::backup::{self, Restored, SoleMember};
 use bessemer_domain::State;
-use bessemer_domain::model::site::{Credential, Host, HostState, Phase, Site, SiteCommand, ports};
+use bessemer_domain::model::site::{
+    Credential, Host, HostState, OF_SETTINGS, Phase, Site, SiteCommand, ports, settings,
+};
 use bessemer_host::files::record::{RETIRED_FILE, Record};
 use bessemer_host::files::secrets::{Secrets, key_lines};
 use bessemer_host::files::{HostDirs, Membership, hosts_among};
@@ -239,12 +241,14 @@ impl Restoration {
 
 /// Only the lost hosts had the secrets of the site's settings.
 fn warn_of_lost_secrets(site: &Site) {
-    for credential in site.rotations.keys() {
-        if *credential == Credential::NatsLogin {
-            eprintln!("warning: no backup holds the NATS login; set nats.url again, with it");
-        } else if let Some(key) = credential.setting().filter(|it| site.commanded(it).is_some()) {
-            eprintln!("warning: no backup holds the secret of the setting {key}; set it again");
-        }
+    if site.rotations.contains_key(&Credential::NatsLogin) {
+        eprintln!("warning: no backup holds the NATS login; set nats.url again, with it");
+    }
+    if site.setting(settings::PROXY).is_some() {
+        eprintln!("warning: no backup holds the proxy's login; if it has one, set proxy again");
+    }
+    for (_, key) in OF_SETTINGS.iter().filter(|it| site.value(it.1) == settings::HELD) {
+        eprintln!("warning: no backup holds the value of the setting {key}; set it again");
     }
 }
 

@@ -63,7 +63,11 @@ impl Api {
         credential: Credential,
         value: String,
     ) -> Result<v1::RotateCredentialResponse, ApiError> {
-        let id = format!("k{:012x}", caller.command_id.as_uuid().as_u128() % (1 << 48));
+        let mut id = format!("k{:012x}", caller.command_id.as_uuid().as_u128() % (1 << 48));
+        // One command can set several secrets, and hosts tell rotations apart by their ids.
+        if credential > Credential::NatsLogin {
+            id = format!("{id}-{}", credential.as_str());
+        }
         let site = self.latest_site().await?;
         if site.rotations.get(&credential).is_none_or(|current| current.id != id) {
             let drafter = self.check_rotation(&site, credential).await?;
