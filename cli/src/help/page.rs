@@ -167,8 +167,8 @@ impl Page<'_> {
         if self.is_root() {
             return None;
         }
-        let options = self.root.get_arguments().filter(|it| it.is_global_set());
-        let mut rows: Vec<_> = options.map(|it| (flag(it), variable(it))).collect();
+        let options = self.command.get_arguments().filter(|it| it.is_global_set());
+        let mut rows: Vec<_> = options.map(|it| (term(it), variable(it))).collect();
         rows.push(("-h, --help".to_owned(), "`bessemer --help` describes these".to_owned()));
         render_sections(&[(GLOBAL_HEADING.to_owned(), rows)]).pop()
     }

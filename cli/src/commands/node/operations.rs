@@ -112,7 +112,7 @@ mod tests {
         let ending = json!({"operation": "1", "result": {"state": "failed", "message": "no disk"}});
         let history = [
             ("node.created", json!({})),
-            ("node.operation_started", json!({"order": {"id": "1", "kind": "stage"}})),
+            ("node.operation_started", json!({"order": {"id": "1", "kind": {"type": "stage"}}})),
             ("node.plan_started", json!({"plan": {"kind": "stage"}})),
             ("node.step_started", step("deploy.boot")),
             ("node.step_started", step("deploy.boot")),

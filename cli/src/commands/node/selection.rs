@@ -34,7 +34,7 @@ pub(crate) struct Selection {
     /// `allocated=true` or `allocated=any`.
     #[arg(long, value_name = "SELECTOR", conflicts_with = "nodes")]
     select: Option<Selector>,
-    /// Change nothing. List the selected nodes or, for a destructive verb, preview it on each.
+    /// Preview a destructive verb on each node, or else list the nodes, and change nothing.
     #[arg(long)]
     dry_run: bool,
 }
