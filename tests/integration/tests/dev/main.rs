@@ -2,7 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod confirm;
 mod guide;
+mod newcomer;
 mod sdk;
 
 use std::path::Path;
