@@ -166,6 +166,9 @@ fn invalid_setting_error_names_key_and_hides_password() {
         // Any one line is a kernel command line.
         let wrong: &[_] = if definition.key == "agent.kernel_append_params" {
             &["1\nport=53", "proxy=http://u:hunter2@host\nboot"]
+        } else if definition.parse("api://any-name").is_ok() {
+            // Names that others have chosen, such as an audience.
+            &["-1", "yes please", "http://u:hunter2@host", "1\nport=53"]
         } else {
             &["-1", "yes please", "http://u:hunter2@host", "nats://a:99999", "1\nport=53"]
         };

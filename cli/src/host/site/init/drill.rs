@@ -12,6 +12,7 @@ use std::path::Path;
 use bessemer_host::files::secrets::Secrets;
 use bessemer_runtime::chain;
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::Init;
 use crate::commands::cluster::backup::at;
@@ -40,6 +41,9 @@ impl Init {
         forbid_connections().map_err(failed("the kernel cannot isolate the drill"))?;
         // From here on, a signal does not keep the directory from being deleted.
         let stop = bessemer_runtime::on_signal().map_err(failed("cannot handle signals"))?;
+        let mut hangup = signal(SignalKind::hangup()).map_err(failed("cannot handle signals"))?;
+        let on_hangup = stop.clone();
+        tokio::spawn(async move { hangup.recv().await.inspect(|()| on_hangup.cancel()) });
         let directory = tempfile::Builder::new()
             .prefix("bessemer-drill-")
             .permissions(Permissions::from_mode(0o700))

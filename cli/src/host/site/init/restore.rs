@@ -245,10 +245,14 @@ fn warn_of_lost_secrets(site: &Site) {
         eprintln!("warning: no backup holds the NATS login; set nats.url again, with it");
     }
     if site.setting(settings::PROXY).is_some() {
-        eprintln!("warning: no backup holds the proxy's login; if it has one, set proxy again");
+        eprintln!(
+            "warning: no backup holds the proxy's login; if it has one, a restored site needs it again"
+        );
     }
     for (_, key) in OF_SETTINGS.iter().filter(|it| site.value(it.1) == settings::HELD) {
-        eprintln!("warning: no backup holds the value of the setting {key}; set it again");
+        eprintln!(
+            "warning: no backup holds the value of the setting {key}; a restored site needs it again"
+        );
     }
 }
 

@@ -445,12 +445,12 @@ impl Definition {
                 "`proxy` or a range such as 10.0.7.100,10.0.7.250".into(),
             ),
             Kind::Text => (
-                !items.contains(&"") && !value.contains(char::is_control),
-                "one line of text".into(),
+                items.iter().all(|it| is_word(it)),
+                "text without spaces, or a list with commas".into(),
             ),
             Kind::HeldByHosts => (value == HELD, format!("`{HELD}`, because hosts hold the value")),
             Kind::Roles => (
-                items.iter().all(|it| it.rsplit_once(':').is_some_and(|it| !it.0.is_empty())),
+                items.iter().all(|it| is_role_of_group(it)),
                 "a list of GROUP:ROLE, such as admins:admin,staff:reader".into(),
             ),
             Kind::Addresses => (
@@ -572,6 +572,20 @@ impl Site {
 
 fn is_bucket(url: &str) -> bool {
     NetworkKind::Url.accepts(url) && url.split('/').nth(3).is_some_and(|it| !it.is_empty())
+}
+
+/// A claim or an audience may be a URL, but not one with a login.
+fn is_word(text: &str) -> bool {
+    let has_login = text.contains("://") && text.contains('@');
+    let is_visible = text.chars().all(|it| it.is_ascii_graphic());
+    !text.is_empty() && !text.starts_with('-') && is_visible && !has_login
+}
+
+fn is_role_of_group(text: &str) -> bool {
+    text.rsplit_once(':').is_some_and(|(group, role)| {
+        let is_group = !group.is_empty() && !group.contains(char::is_control);
+        is_group && !role.is_empty() && role.chars().all(|it| it.is_ascii_lowercase())
+    })
 }
 
 fn are_runbooks(items: &[&str]) -> bool {

@@ -60,7 +60,7 @@ fn provider_of(site: &Site) -> Option<oidc::Config> {
         issuer: site.setting(settings::OIDC_ISSUER)?,
         audience: text(settings::OIDC_AUDIENCE),
         client_secret_file: None,
-        scopes: text(settings::OIDC_SCOPES).split([',', ' ']).map(str::to_owned).collect(),
+        scopes: text(settings::OIDC_SCOPES).split(',').map(str::to_owned).collect(),
         ca_file: None,
         proxy: None,
         roles: roles.map(|(group, role)| (group.to_owned(), role.to_owned())).collect(),
