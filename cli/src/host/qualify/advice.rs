@@ -30,6 +30,7 @@ pub(super) fn add(run: &Run<'_>, server: &Server, node: Option<&v1::Node>) {
         settings.push("node set: --boot-interface ipxe".to_owned());
         settings.extend((range != EXTERNAL).then(|| format!("init: --network-boot {range}")));
     }
+    settings.extend(run.options.bmc_address.map(|it| format!("init: --bmc-address {it}")));
     settings.extend(run.options.ports.iter().map(|it| format!("port create: {it}")));
     if run.options.network_data.is_some() {
         settings.push("node set: --network-data, as given here".to_owned());
@@ -48,7 +49,7 @@ pub(super) fn add(run: &Run<'_>, server: &Server, node: Option<&v1::Node>) {
         settings.push("none so far".to_owned());
     }
     report.settings = settings;
-    report.next = next(run, server, &report, &keys, network_boot);
+    report.next = next(run, server, &report, &keys, network_boot).filter(|_| !run.has_timed_out());
 }
 
 /// The keys that were given, or that the measurements call for, with masked values.

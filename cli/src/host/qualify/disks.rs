@@ -125,12 +125,13 @@ pub(super) async fn select(
     run.check(Check::Disk, work).await
 }
 
-/// The index of the first named disk, if the others are exactly the members of its arrays.
+/// The index of the first named disk, if all members of its arrays are named too. Any other named
+/// disk stays protected, so that the command can be repeated once the array is gone.
 fn chosen(survey: &[v1::SurveyedDisk], named: &[String]) -> Result<usize, String> {
     let all = summaries(survey);
     let index = all.iter().position(|it| is_same_serial(&it.serial, &named[0]));
     let index = index.ok_or("the agent found no disk with this serial number")?;
-    let DiskSummary { serial, obstacle, array_members, .. } = &all[index];
+    let DiskSummary { obstacle, array_members, .. } = &all[index];
     let is_among = |all: &[String], one: &String| all.iter().any(|it| is_same_serial(it, one));
     if let Some(obstacle) = obstacle {
         return Err(format!("the disk {obstacle}"));
@@ -140,10 +141,7 @@ fn chosen(survey: &[v1::SurveyedDisk], named: &[String]) -> Result<usize, String
             "the disk is part of a RAID array; to destroy that, add --overwrite {missing}"
         ));
     }
-    match named.iter().find(|it| !is_same_serial(it, serial) && !is_among(array_members, it)) {
-        Some(other) => Err(format!("{other} is not in an array with it; name only one disk")),
-        None => Ok(index),
-    }
+    Ok(index)
 }
 
 /// Erases the metadata of the disks that share an array with this one.

@@ -58,8 +58,8 @@ pub(crate) struct Qualify {
     /// The machine's network as network_data.json, if it has no DHCP or needs a bond or VLAN
     #[arg(long, value_name = "FILE", conflicts_with = "network_boot")]
     pub(super) network_data: Option<PathBuf>,
-    /// Fail a check that takes longer, such as 15m, and restore the machine. The erasure has no
-    /// limit. Default: the conductor's limits, which give a silent machine almost two hours
+    /// Fail a check that takes longer, such as 15m, and restore the machine. The shutdown and the
+    /// erasure keep their own limits. Default: the conductor's limits, which give a silent machine almost two hours
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(super) timeout: Option<Duration>,
     /// The deploy ramdisk. Default: the package's

@@ -164,7 +164,10 @@ pub(super) async fn inspect(run: &Run<'_>, server: &Server, services: &Services)
         let inventory = node.status.and_then(|it| it.inventory).unwrap_or_default();
         Ok(((), hardware(&inventory)))
     };
-    run.check(Check::Inspection, inspection).await;
+    if run.check(Check::Inspection, inspection).await.is_some() {
+        // The probe gives up at the first error, where an inspection goes on with a note.
+        run.report.borrow_mut().not_offered.retain(|it| !it.starts_with("inspection:"));
+    }
     if run.check(Check::Sensors, sensors(run, services)).await == Some(0) {
         run.record(Check::Sensors, Outcome::NotOffered, "the BMC reports no sensor");
     }
@@ -223,12 +226,15 @@ async fn sensors(run: &Run<'_>, services: &Services) -> Checked<usize> {
     Ok((count, format!("{count} read, health {overall}")))
 }
 
+/// A BMC that withholds a part reports none of it.
 pub(super) fn hardware(inventory: &v1::Inventory) -> String {
+    let count =
+        |number: usize| if number == 0 { "none listed".to_owned() } else { number.to_string() };
     format!(
         "processors: {}, memory: {}, disks: {}, network ports: {}",
-        inventory.cpu_count,
+        count(inventory.cpu_count as usize),
         quantity::bytes(inventory.memory_bytes),
-        inventory.disks.len(),
-        inventory.interfaces.len()
+        count(inventory.disks.len()),
+        count(inventory.interfaces.len())
     )
 }

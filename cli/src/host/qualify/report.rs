@@ -157,8 +157,9 @@ impl Report {
         for index in 0..self.checks.len() {
             if self.checks[index].result == Outcome::NotRun {
                 let cause = self.failure_before(self.checks[index].check);
-                self.checks[index].detail = cause
-                    .map_or_else(|| "interrupted".into(), |it| format!("needs: {}", it.name()));
+                let other = if self.interrupted { "interrupted" } else { "after --timeout" };
+                self.checks[index].detail =
+                    cause.map_or_else(|| other.into(), |it| format!("needs: {}", it.name()));
             }
         }
     }

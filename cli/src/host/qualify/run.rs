@@ -21,11 +21,8 @@ use crate::output::quantity;
 /// The interval of progress lines within one step.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
-/// A conductor adds this to the progress of a boot that has been silent for a while.
-const LIKELY_CAUSE: &str = "the likely cause";
-
-const TWO_NETWORKS: &str =
-    "If the machine and its BMC are on separate networks, give --address and --bmc-address";
+/// The interval of reminders while the progress stays the same.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(120);
 
 /// A check's value, and the text for its row.
 pub(super) type Checked<T> = Result<(T, String), Failure>;
@@ -93,8 +90,23 @@ impl<'a> Run<'a> {
         let cause = format!("not done within --timeout {}", quantity::duration(limit));
         match self.progress.take() {
             progress if progress.is_empty() => Failure::failed(cause),
-            progress => Failure::failed(format!("{cause}; {progress}")),
+            progress => Failure::failed(format!("{cause}; {progress}{}", self.networks())),
         }
+    }
+
+    /// A cause that the conductor cannot see, for a first boot whose agent does not call back.
+    fn networks(&self) -> &'static str {
+        let is_booting = self.result(Check::Shutdown) == Outcome::Ok
+            && self.result(Check::AgentBoot) == Outcome::NotRun;
+        if is_booting && self.options.bmc_address.is_none() {
+            ". If the machine and its BMC are on separate networks, give --address and --bmc-address"
+        } else {
+            ""
+        }
+    }
+
+    pub(super) const fn has_timed_out(&self) -> bool {
+        self.has_timed_out.get()
     }
 
     /// As [`Self::check`], for work that ends early only with `end`.
@@ -155,16 +167,20 @@ impl<'a> Run<'a> {
         let status = node.status.clone().unwrap_or_default();
         let has_plan = !status.target_provision_state.is_empty();
         self.evidence.borrow_mut().logs.extend(status.operation.map(|it| (*it, Vec::new())));
-        let mut shown = (String::new(), Instant::now());
+        let mut shown = (String::new(), String::new(), Instant::now());
         let show = |node: &v1::Node| {
             let Some((step, line)) = progress(node) else { return };
-            let is_silent = line.contains(LIKELY_CAUSE);
-            let step = if is_silent { format!("silent {step}") } else { step };
-            let is_unexplained = is_silent && self.options.bmc_address.is_none();
-            let line = if is_unexplained { format!("{line}. {TWO_NETWORKS}") } else { line };
-            if step != shown.0 || shown.1.elapsed() >= PROGRESS_INTERVAL {
+            let is_due = shown.2.elapsed() >= PROGRESS_INTERVAL;
+            if step != shown.0 || (is_due && line != shown.1) {
                 note(&format!("  {line}"));
-                shown = (step, Instant::now());
+                shown = (step, line.clone(), Instant::now());
+            } else if shown.2.elapsed() >= REMINDER_INTERVAL {
+                note(&format!(
+                    "  no change for {}{}",
+                    quantity::duration(REMINDER_INTERVAL),
+                    self.networks()
+                ));
+                shown.2 = Instant::now();
             }
             self.progress.replace(line);
         };

@@ -9,8 +9,8 @@ use bessemer_runtime::contacts::{self, Contact};
 /// Firmware that boots an ISO reads at least its kernel and ramdisk, which are this share of it.
 const BOOTED_PERCENT_MIN: u64 = 20;
 
-const NO_NETWORK: &str = "check its cable, DHCP or network_data, and that it can reach the API at \
-                          http.ramdisk_api_urls; its console shows its addresses and routes";
+const NO_NETWORK: &str = "check its cable, DHCP or network_data, and that it can reach this site's \
+                          address (or http.ramdisk_api_urls); its console shows its addresses and routes";
 
 /// The way in which a machine is booted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
