@@ -189,7 +189,7 @@ impl From<Error> for Failure {
             )
             .hint(
                 "is the cluster up, and are --api or BESSEMER_API its addresses? \
-                 `bessemer dev` starts one on this machine",
+                 `bessemer init` or `bessemer dev` starts one on this machine",
             )
             .hint("a member also stays silent without a quorum, which `bessemer doctor` reports"),
             Error::Refused(refusal) => {

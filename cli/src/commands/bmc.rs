@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bessemer_conductor::probe_bmc;
 use bessemer_hardware::HardwareError;
+use bessemer_hardware::redfish::LOGIN_KEYS;
 use bessemer_hardware::redfish::Redfish;
 use bessemer_proto::v1::{BmcSystem, ProbeBmcRequest, ProbeBmcResponse};
 use bessemer_runtime::chain;
@@ -60,11 +61,7 @@ pub(crate) fn failure(error: HardwareError) -> Failure {
 
 /// A BMC's error for a command that takes the login as options, and not as a node's keys.
 pub(crate) fn with_login_options(error: &str) -> String {
-    let Some((before, keys)) = error.split_once("see driver_info.redfish_username") else {
-        return error.to_owned();
-    };
-    let after = keys.find(')').map_or("", |end| &keys[end..]);
-    format!("{before}check --username, and the password in --password-file{after}")
+    error.replace(LOGIN_KEYS, "check --username, and the password in --password-file")
 }
 
 /// Builds a BMC's `driver_info` from the arguments.

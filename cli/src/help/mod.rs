@@ -53,11 +53,19 @@ pub(crate) fn report(mut error: clap::Error, arguments: &[OsString]) -> ExitCode
     }
 }
 
-/// By its spelling alone, `release` would suggest `delete`.
+/// By spelling alone, `node release` would suggest `delete`, and `deploy` would suggest `demo`.
 fn suggest_synonym(error: &mut clap::Error) {
     let typed = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string);
-    if let Some((_, own)) = SYNONYMS.iter().find(|it| typed.as_deref() == Some(it.0)) {
-        error.insert(ContextKind::SuggestedSubcommand, ContextValue::String(format!("node {own}")));
+    let Some(typed) = typed else { return };
+    let verb = SYNONYMS.iter().find(|it| it.0 == typed).map_or(&*typed, |it| it.1);
+    let root = CommandLine::command();
+    // Most groups have these, so they say nothing about nodes.
+    let is_general = ["list", "show", "set", "create", "delete"].contains(&verb);
+    if !is_general
+        && root.find_subcommand("node").is_some_and(|it| it.find_subcommand(verb).is_some())
+    {
+        error
+            .insert(ContextKind::SuggestedSubcommand, ContextValue::String(format!("node {verb}")));
     }
 }
 

@@ -333,7 +333,8 @@ impl Board {
 impl BoardState {
     fn counts(&self) -> String {
         let Self { under_way, count, done, failed } = self;
-        format!("{count} nodes: {done} done, {failed} failed, {} under way", under_way.len())
+        let noun = if *count == 1 { "node" } else { "nodes" };
+        format!("{count} {noun}: {done} done, {failed} failed, {} under way", under_way.len())
     }
 
     fn live(&self) -> Vec<String> {

@@ -17,6 +17,8 @@ use crate::failure::Failure;
 use crate::output::{Table, escaped, fields, json, print};
 use crate::session::{Session, hint};
 
+const STEPS_IN_A_LINE: usize = 6;
+
 /// As data, this is the list of the nodes, each with its `preview` or its `refusal`.
 pub(super) async fn show(
     session: &Session,
@@ -119,6 +121,10 @@ pub(crate) fn confirmed_facts(preview: &OrderPreview) -> String {
 pub(crate) fn text(preview: &OrderPreview, with_facts: bool) -> String {
     let mut lines = vec![("Node", preview.node.as_ref().map_or("", label).to_owned())];
     lines.extend(summary(preview));
+    for (_, steps) in lines.iter_mut().filter(|it| it.0 == "Steps") {
+        let rows = preview.steps.chunks(STEPS_IN_A_LINE).map(|it| it.join(", "));
+        *steps = rows.collect::<Vec<_>>().join(",\n");
+    }
     if !preview.disks.is_empty() {
         let mut disks = Table::new(DISK_COLUMNS);
         disk_rows(preview).for_each(|row| disks.row(row.into()));

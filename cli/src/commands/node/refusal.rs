@@ -23,13 +23,18 @@ pub(super) fn in_options(refusal: &Refusal) -> Option<(String, &'static str)> {
     let detail = |key: &str| refusal.metadata.get(key).map_or("", String::as_str);
     let lacks_checksum = refusal.reason == "IMAGE_CHECKSUM_MISSING"
         || (detail("field").ends_with("image.checksum")
-            && refusal.message.contains(" is required for "));
+            && refusal.metadata.get("value").is_some_and(String::is_empty));
     if lacks_checksum {
         return Some(("an image from this source needs a checksum".to_owned(), CHECKSUM));
     }
     (detail("state") == "manageable" && detail("verb") == "deploy").then(|| {
-        let cause = refusal.message.split("; it allows").next().unwrap_or_default();
         let hint = "add --provide: it cleans the node first, which erases its disks";
-        (format!("{cause}: it must be cleaned first"), hint)
+        (
+            format!(
+                "node {} is `manageable`, and must be cleaned before it is deployed",
+                detail("node")
+            ),
+            hint,
+        )
     })
 }

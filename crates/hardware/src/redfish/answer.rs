@@ -11,6 +11,10 @@ use crate::HardwareError;
 use crate::driver_info::MASK;
 use crate::error::LOGIN_ADVICE;
 
+/// The advice in the error for a rejected login. A client with options for the login replaces it.
+pub const LOGIN_KEYS: &str =
+    "see driver_info.redfish_username, redfish_password and redfish_auth_type";
+
 /// Maximum length of a response in an error, because errors are stored with the node.
 const QUOTED_CHARS_MAX: usize = 600;
 
@@ -141,7 +145,7 @@ impl Answer {
         };
         let advice = match status {
             StatusCode::UNAUTHORIZED => {
-                format!(" ({LOGIN_ADVICE}; see driver_info.redfish_username, redfish_password and redfish_auth_type)")
+                format!(" ({LOGIN_ADVICE}; {LOGIN_KEYS})")
             }
             _ if status.is_redirection() => {
                 " (if that is the BMC's Redfish service, put its address into driver_info.redfish_address)".to_owned()

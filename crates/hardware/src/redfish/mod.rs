@@ -61,6 +61,7 @@ use crate::{
     Summary, SystemInfo, Update, Upkeep, Volume, WantedVolume, ssh,
 };
 use access::Access;
+pub use answer::LOGIN_KEYS;
 use clients::Clients;
 pub use clients::Timeouts;
 use media::{MediaServer, Mirror, Next};
