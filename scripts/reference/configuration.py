@@ -59,6 +59,7 @@ TYPES = {
     r"String|AuthStrategy|ImageDownloadSource|DeployInterface|Hook": "string",
     r"PathBuf": "path",
     r"(uuid::)?Uuid": "UUID",
+    r"IpAddr": "address",
     r"SocketAddr": "address:port",
     r"BTreeMap<String, String>": "table of strings",
 }

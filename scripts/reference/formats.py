@@ -29,6 +29,7 @@ FORMATS = [
         ["ENTRY_VERSION"],
     ),
     ("Upload", "the bytes of an uploaded file, unchanged", "services/image-cache/src/uploads.rs", []),
+    ("`source-settings`", "a cache's proxy and S3 settings", "services/image-cache/src/site_sources.rs", []),
     ("Sealed secret", "an encrypted secret", "crates/domain/src/model/secret.rs", ["SEALED_PREFIX"]),
     ("Key ring file", "the keys that seal secrets", "crates/secrets/src/keys.rs", ["FORMAT"]),
     ("Token file", "token hashes and roles", "crates/access/src/token.rs", ["FORMAT"]),
