@@ -42,7 +42,7 @@ suite upgrade full-2 programs "a rolling upgrade from the last release, under lo
 suite freeze full-2 programs "a trial freeze of the working tree" "tests/compat/freeze.py \"\$BESSEMER_BIN\" --trial"
 suite semver full-2 nothing "the public API of the libraries, by cargo-semver-checks" scripts/semver-checks
 suite release-files full-2 programs "the files of a release, and the hosted workflows" tests/release/run
-suite package full-2 programs "from the Debian package to SSH on a virtual machine" tests/first-hour/run
+suite package full-2 programs "Getting started, from the Debian package to SSH on a virtual machine" tests/first-hour/run
 
 # The core.
 suite simulation full-3 nothing "1,000 seeds of the simulation" scripts/simulate
@@ -71,7 +71,7 @@ suite fuzz full-6 nothing "the parsers of untrusted bytes, a minute each" script
 # BMCs. Needs $BESSEMER_BMC_TREES.
 suite vendors full-7 nothing "every BMC operation on recordings of real BMCs" "scripts/rust-tests vendors -E 'not test(qualify)'"
 suite qualify-bmcs full-7 nothing "\`qualify\`: the levels read and boot on recordings of real BMCs" "scripts/rust-tests vendors qualify"
-suite qualify full-7 programs "\`qualify\`: consent, failures, interrupts, and the first guide" "tests/qualify/run consent failures odd-bmc timeout old-mirror interrupts guide"
+suite qualify full-7 programs "\`qualify\`: consent, failures and interrupts" "tests/qualify/run consent failures odd-bmc timeout old-mirror interrupts"
 suite qualify-vm full-7 programs "virtual machines: all levels of \`qualify\`" "tests/qualify/run secure-boot bios-by-network proxy-and-console large-sectors"
 suite bmc-requests full-7 programs "the Redfish requests of a deployment, beside a real Ironic" tests/ironic/run-bmc-requests
 

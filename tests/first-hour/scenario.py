@@ -1,169 +1,209 @@
-"""From the Debian package to an SSH login on a deployed machine. `run` starts this in namespaces of its own."""
+"""Follows docs/guides/getting-started.md to an SSH login. `run` starts this in namespaces of its own."""
 
 import hashlib
-import json
 import os
 import re
 import shlex
 import shutil
+import ssl
 import subprocess
 import sys
-import time
-from ipaddress import IPv4Address
 from pathlib import Path
 
-from testbed.checks import TIMEOUT, Failure, check
-from testbed.processes import run
-from testbed.vm import sushy
-from testbed.vm.lab import Lab
+from reader import Reader
+from testbed.checks import Failure, check, check_contains
+from testbed.cluster import REPOSITORY
+from testbed.processes import Processes, run
 from testbed.web import is_listening
 
-DHCP_FIRST, DHCP_LAST = IPv4Address("10.0.7.100"), IPv4Address("10.0.7.250")
-NODE = "first"
-# Covers three boots on an emulated processor that is shared with other work.
-DEPLOY_SECONDS = 1500
-USER_DATA = """\
-#cloud-config
-write_files:
-  - {path: /etc/first-hour, content: from user data}
-"""
+GUIDE = REPOSITORY / "docs/guides/getting-started.md"
+# The host's addresses on the two networks of docs/examples/virtual-server, and the machine's.
+MACHINE_SIDE, BMC_SIDE, MACHINE = "10.0.7.5", "10.0.9.5", "10.0.7.100"
+MAC_ADDRESS = "52:54:00:12:34:56"
+SERVER = Path("/var/lib/virtual-server")
+SITE = Path("/etc/bessemer"), Path("/var/lib/bessemer")
+IMAGE_PORT = 8000
+IMAGE_NAME = "debian-12-generic-amd64.qcow2"
 
 
-class User:
-    """An unpacked package and an empty home directory, with no other settings."""
+def substitutions(sushy: Path) -> dict[str, str]:
+    """All changes to the guide's commands: the namespace reaches no mirror.
 
-    def __init__(self, work: Path, package: Path) -> None:
-        self.home = work / "home"
-        self.site = work / "site"
-        run("dpkg-deb", "--extract", package, work / "package")
-        self.program = work / "package/usr/bin/bessemer"
-        self.environment = {"HOME": str(self.home), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
-        self.home.mkdir()
-        os.chdir(self.home)
-
-    def bessemer(self, arguments: str, *, seconds: int = TIMEOUT, show: bool = True) -> str:
-        """Runs a command that must succeed, and returns its standard output. Standard error passes through."""
-        if show:
-            print(f"$ bessemer {arguments}")
-        start = time.monotonic()
-        result = subprocess.run(
-            [self.program, *shlex.split(arguments)],
-            env=self.environment,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            text=True,
-            timeout=seconds,
-        )
-        if show or result.returncode != 0:
-            print(f"{result.stdout}({time.monotonic() - start:.0f} s)")
-        check(result.returncode == 0, f"`bessemer {arguments}` exited with {result.returncode}")
-        return result.stdout
-
-    def init(self) -> None:
-        self.bessemer(f"init --address {sushy.HOST_ADDRESS} --dir {shlex.quote(str(self.site))}")
-
-    def files(self) -> dict[Path, tuple[int, int, int, str]]:
-        """The mode, owner, modification time and digest of every file that Bessemer may write."""
-        files = {}
-        for path in [*self.site.rglob("*"), *self.home.rglob("*")]:
-            if path.is_file():
-                status = path.stat()
-                files[path] = (status.st_mode, status.st_uid, status.st_mtime_ns, digest(path))
-        return files
-
-    def check_state(self, expected: str) -> None:
-        nodes = self.bessemer(f"node list --state {expected} -o json", show=False)
-        check(f'"{NODE}"' in nodes, f"node {NODE} is not {expected}")
+    It has no systemd either, so `serve` does what the guide describes for such a host.
+    """
+    return {
+        r"apt install (\./bessemer_)": r"dpkg --path-include='/usr/share/doc/*' --install \1",
+        # `run` has installed these packages and sushy-tools. The replacements check that.
+        r"apt install --no-install-recommends": "dpkg --status >/dev/null",
+        r"python3 -m venv --system-site-packages (\S+)": rf"ln -s {shlex.quote(str(sushy))} \1",
+        r"(\S+/pip) install (sushy-tools==\S+)": r"\1 freeze | grep -x \2",
+        r"https://cloud\.debian\.org/\S+": f"http://{MACHINE_SIDE}:{IMAGE_PORT}",
+    }
 
 
-def digest(path: Path) -> str:
+def prepare_host(work: Path, package: Path) -> Path:
+    """Makes all changes to the system private, and provides what the guide requires. Returns the home directory."""
+    run("ip", "link", "set", "lo", "up")
+    # The upper layers are in memory, because `work` may itself be on an overlay.
+    run("mount", "--mkdir", "-t", "tmpfs", "tmpfs", work / "layers")
+    for directory in "/etc", "/usr", "/var/lib", "/var/log":
+        upper, scratch = (work / "layers" / directory[1:] / name for name in ("upper", "work"))
+        upper.mkdir(parents=True)
+        scratch.mkdir()
+        options = f"lowerdir={directory},upperdir={upper},workdir={scratch}"
+        run("mount", "-t", "overlay", "-o", options, "overlay", directory)
+    run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", "/run")
+    for path, name in zip(SITE, ("etc", "data"), strict=True):
+        (work / name).mkdir()
+        run("mount", "--mkdir", "--bind", work / name, path)
+    check(not SERVER.exists(), f"{SERVER} exists; run `docs/examples/virtual-server down` first")
+
+    home = work / "home"
+    (home / ".ssh").mkdir(parents=True)
+    # ssh ignores HOME.
+    users = Path("/etc/passwd")
+    users.write_text(re.sub(r"(?m)^(root(:[^:]*){4}):[^:]*", rf"\1:{home}", users.read_text()))
+    run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", home / ".ssh/id_ed25519")
+    (home / "bessemer_test.deb").symlink_to(package)
+    os.chdir(home)
+    return home
+
+
+def digest(path: Path, algorithm: str = "sha256") -> str:
     with path.open("rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
+        return hashlib.file_digest(file, algorithm).hexdigest()
 
 
-def repeat_init(user: User) -> None:
-    before = user.files()
-    check(user.site / "etc/api.toml" in before, "init wrote no etc/api.toml")
-    user.init()
-    changed = sorted({str(path) for path, _ in before.items() ^ user.files().items()})
+def serve_image(processes: Processes, image: Path) -> None:
+    directory = processes.dir / "images"
+    directory.mkdir()
+    (directory / IMAGE_NAME).symlink_to(image)
+    (directory / "SHA512SUMS").write_text(f"{digest(image, 'sha512')}  {IMAGE_NAME}\n")
+    server = [sys.executable, "-m", "http.server", "--bind", MACHINE_SIDE, "-d", str(directory), str(IMAGE_PORT)]
+    processes.serve("images", server)
+    processes.wait_until(lambda: is_listening(IMAGE_PORT, MACHINE_SIDE), "the image server to start")
+
+
+def written_files() -> list[Path]:
+    return [path for directory in (*SITE, Path.cwd()) for path in directory.rglob("*") if path.is_file()]
+
+
+def repeat_init(reader: Reader, init: str) -> None:
+    def states() -> set[tuple[Path, int, int, int, str]]:
+        files = {path: path.stat() for path in written_files()}
+        return {(path, it.st_mode, it.st_uid, it.st_mtime_ns, digest(path)) for path, it in files.items()}
+
+    before = states()
+    check((SITE[0] / "api.toml").exists(), "init wrote no api.toml")
+    reader.type(init)
+    changed = sorted({str(path) for path, *_ in before ^ states()})
     check(not changed, f"a repeated init changed {', '.join(changed)}")
 
 
-def serve(user: User, lab: Lab) -> None:
-    print(f"$ bessemer serve --dir {user.site} &")
-    lab.serve("serve", [user.program, "serve", "--dir", user.site], user.environment)
-    lab.wait_until(lambda: "ready" in lab.log("serve").splitlines(), "serve to be ready")
+def bmc_changes() -> list[str]:
+    """The requests in the BMC's log that are not reads."""
+    return re.findall(r"(?:POST|PATCH|PUT|DELETE) /redfish/v1/(?!SessionService)\S+", (SERVER / "bmc.log").read_text())
 
 
-def enroll(user: User, machine: sushy.SushyMachine) -> None:
-    # Enrollment must leave these partitions alone.
-    run("sgdisk", "--new", "1:0:0", machine.disk)
-    disk = digest(machine.disk)
-    Path("password").write_text(sushy.BMC_PASSWORD + "\n")
-    user.bessemer(
-        f"node enroll {sushy.BMC_ADDRESS} --username {sushy.BMC_USERNAME} --password-file password --name {NODE} --yes"
-    )
-    user.check_state("manageable")
-    node = user.bessemer(f"node show {NODE} -o json", show=False)
-    check(machine.bmc_fingerprint() in node.replace(":", "").lower(), "the BMC's certificate is not pinned")
-    ports = user.bessemer("port list -o json", show=False)
-    check(sushy.MAC_ADDRESS in ports, f"there is no port {sushy.MAC_ADDRESS}")
-    check(digest(machine.disk) == disk, "enrollment changed the machine's disk")
+def system_disk() -> tuple[int, int]:
+    """Changes with each write. The disk is too large to hash."""
+    status = (SERVER / "system.raw").stat()
+    return status.st_mtime_ns, status.st_blocks
 
 
-def deploy(user: User, image: Path) -> set[str]:
-    """Returns the addresses from the DHCP range that the command printed."""
-    shutil.copyfile(image, "debian.qcow2")
-    run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "key")
-    Path("cloud.yaml").write_text(USER_DATA)
-    user.bessemer("cluster settings seal_config_drives=true")
-    output = user.bessemer(
-        f"node deploy {NODE} --image ./debian.qcow2 --ssh-key key.pub --user-data cloud.yaml --provide --wait-for-boot",
-        seconds=DEPLOY_SECONDS,
-    )
-    printed = re.findall(r"\b\d+\.\d+\.\d+\.\d+\b", output)
-    addresses = {address for address in printed if DHCP_FIRST <= IPv4Address(address) <= DHCP_LAST}
-    check(bool(addresses), "deploy printed no address of the machine")
-    return addresses
+def check_isolated(shell: list[str], own: str, other: str) -> None:
+    """Runs as root on one network. Only that network's address of the host is reachable, even with a route."""
+    script = f"""
+        probe() {{ timeout 10 bash -c "</dev/tcp/$1/6387" 2>/dev/null && echo open || echo closed; }}
+        probe {own}; probe {other}
+        ip route add {other} via {own}; probe {other}; ip route delete {other}
+    """
+    check(is_listening(6387, other), f"the conductor does not listen on {other}")
+    results = run(*shell, "bash", "-es", stdin=script).split()
+    check(results == ["open", "closed", "closed"], f"{own}, {other}, and {other} with a route are {results}")
 
 
-def log_in(address: str) -> None:
-    """Logs in without retrying: after --wait-for-boot, the system must be up."""
-    options = ["BatchMode=yes", "IdentitiesOnly=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null"]
-    ssh = ["ssh", "-F", "none", "-i", "key", *(f"-o{option}" for option in options), f"debian@{address}"]
-    print(f"$ ssh debian@{address}")
-    output = run(*ssh, "hostname; ip -json address show scope global; cat /etc/first-hour")
-    host_name, links, marker = output.splitlines()
-    check(host_name == NODE, f"the host name is {host_name!r}, not {NODE!r}")
-    assigned = [entry.get("local") for link in json.loads(links) for entry in link["addr_info"]]
-    check(address in assigned, f"deploy printed {address}, but the machine has {assigned}")
-    check(marker == "from user data", f"the file from the user data contains {marker!r}")
+def qualify(reader: Reader) -> None:
+    blank = system_disk()
+    reader.follow("bessemer qualify")
+    check(not bmc_changes(), f"the level `read` sent {bmc_changes()}")
+    reader.follow("--reboot")
+    check(bmc_changes(), "the BMC's log lacks the requests of the level `boot`")
+    check(system_disk() == blank, "the level `boot` wrote to the system disk")
+    reader.follow("--overwrite")
+    check(system_disk() != blank, "the level `deploy` did not write to the system disk")
 
 
-def check_password_is_sealed(user: User, lab: Lab) -> None:
-    files = [path for path in user.site.rglob("*") if path.is_file()] + [lab.dir / "serve.log"]
-    exposed = [str(path) for path in files if sushy.BMC_PASSWORD.encode() in path.read_bytes()]
+def enroll(reader: Reader) -> None:
+    before = bmc_changes()
+    reader.follow("node enroll", questions=1)
+    check(bmc_changes() == before, f"enrollment sent {bmc_changes()[len(before) :]}")
+    fingerprint = hashlib.sha256(ssl.PEM_cert_to_DER_cert((SERVER / "bmc.pem").read_text())).hexdigest()
+    node = run("bessemer", "node", "show", "first", "-o", "json")
+    check(fingerprint in node.replace(":", "").lower(), "the BMC's certificate is not pinned")
+    check_contains(run("bessemer", "port", "list", "-o", "json"), MAC_ADDRESS, "the list of ports")
+
+
+def deploy(reader: Reader) -> None:
+    disk = system_disk()
+    reader.follow("node inspect", questions=1)
+    preview = run("bessemer", "node", "provide", "first", "--dry-run")
+    check(re.search("erased .*DATA0815", preview), f"the preview hides the loss of the unprotected disk:\n{preview}")
+    reader.follow("skip_block_devices")
+    requests = bmc_changes()
+
+    def check_untouched() -> None:
+        check(system_disk() == disk, "the system disk was written before the confirmation")
+        check(bmc_changes() == requests, "the BMC was changed before the confirmation")
+
+    reader.follow("node deploy", questions=1, before_answer=check_untouched)
+    # Without a retry: after --wait-for-boot, the system must be up. The sample has the host name and the user data.
+    output = reader.follow("ssh ", questions=1)
+    check(output.splitlines()[-2:] == ["first", "Deployed by Bessemer"], "the host name or the user data is missing")
+    check_contains(run("bessemer", "node", "list", "--state", "active"), "first", "the list of active nodes")
+
+
+def main(work: Path, package: Path, image: Path, sushy: Path, processes: Processes) -> None:
+    environment = {"HOME": str(prepare_host(work, package)), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "TERM": "xterm"}
+    os.environ.clear()
+    os.environ.update(environment)
+    reader = Reader(GUIDE, substitutions(sushy), environment, work / "transcript.txt")
+
+    reader.follow("bessemer_*.deb")
+    reader.follow("virtual-server up")
+    data = digest(SERVER / "data.raw")
+    qualify(reader)
+
+    init = reader.upcoming("bessemer init")
+    check_contains(reader.follow("bessemer init"), "bessemer serve", "the output of init")
+    repeat_init(reader, init)
+    processes.serve("serve", ["bessemer", "serve"], environment)
+    processes.wait_until(lambda: "ready" in processes.log("serve").splitlines(), "serve to be ready")
+    reader.follow("seal_config_drives")
+    check_isolated(["ip", "netns", "exec", "vs-bmc"], BMC_SIDE, MACHINE_SIDE)
+
+    enroll(reader)
+    serve_image(processes, image)
+    deploy(reader)
+    check_isolated(["ssh", "-oBatchMode=yes", f"debian@{MACHINE}", "sudo"], MACHINE_SIDE, BMC_SIDE)
+    check(digest(SERVER / "data.raw") == data, "the protected disk has changed")
+    reader.type("bessemer doctor")
+
+    processes.stop("serve")
+    check(not is_listening(6385, MACHINE_SIDE), "the API still listens after serve has exited")
+    password = Path("password").resolve()
+    files = [*written_files(), processes.dir / "serve.log", work / "transcript.txt"]
+    exposed = [str(it) for it in files if it != password and password.read_bytes().strip() in it.read_bytes()]
     check(not exposed, f"the BMC's password is in plaintext in {', '.join(exposed)}")
-
-
-def main(user: User, lab: Lab, image: Path, sushy_emulator: Path) -> None:
-    machine = sushy.SushyMachine(lab, sushy_emulator)
-    lab.dhcp(f"dhcp-range={DHCP_FIRST},{DHCP_LAST},12h")
-
-    user.init()
-    repeat_init(user)
-    serve(user, lab)
-    enroll(user, machine)
-    for address in deploy(user, image):
-        log_in(address)
-    user.check_state("active")
-    user.bessemer("doctor")
-
-    lab.stop("serve")
-    check(not is_listening(6385, sushy.HOST_ADDRESS), "the API still listens after serve has exited")
-    check_password_is_sealed(user, lab)
     # This time the cluster has data.
-    repeat_init(user)
+    repeat_init(reader, init)
+
+    reader.follow("virtual-server down")
+    left = run("ip", "netns") + run("ip", "route") + run("nft", "list", "ruleset")
+    check(not left and not SERVER.exists(), f"`down` left {left or SERVER}")
+    left = " ".join(re.findall(r"qemu\S*|libvirtd|dnsmasq|sushy\S*", run("ps", "-eo", "comm")))
+    check(not left, f"`down` left the processes {left}")
+    reader.finish()
 
 
 if __name__ == "__main__":
@@ -171,7 +211,11 @@ if __name__ == "__main__":
         sys.exit("start this scenario with tests/first-hour/run")
     work, package, image, sushy_emulator = map(Path, sys.argv[1:])
     try:
-        with Lab(work / "lab") as lab:
-            main(User(work, package), lab, image, sushy_emulator)
+        with Processes(work / "logs") as processes:
+            try:
+                main(work, package, image, sushy_emulator.parents[1], processes)
+            finally:
+                for log in SERVER.glob("*.log"):
+                    shutil.copy(log, processes.dir)
     except (Failure, subprocess.TimeoutExpired) as error:
         sys.exit(f"first-hour: {error}")

@@ -4,7 +4,7 @@ import sys
 
 from testbed.vm import suite
 
-from . import guide, simulated, virtual
+from . import simulated, virtual
 from .server import Bench
 
 SCENARIOS = [
@@ -14,7 +14,6 @@ SCENARIOS = [
     simulated.timeout,
     simulated.old_mirror,
     simulated.interrupts,
-    guide.guide,
     virtual.secure_boot,
     virtual.bios_by_network,
     virtual.proxy_and_console,

@@ -14,6 +14,7 @@ PAGES = (
     "guides/install.md",
     "guides/getting-started.md",
     "guides/site.md",
+    "guides/network-boot.md",
     "guides/cluster-operations.md",
     "guides/security.md",
     "guides/backup-and-restore.md",
@@ -35,7 +36,7 @@ class Command:
 # Installation. The package recommends nats-server, so apt installs that too.
 INSTALL = Command("apt install ./bessemer_*.deb")
 INIT = Command("bessemer init --address {address:10.0.7.5}")
-ENROLL = Command("bessemer node enroll {bmc:10.0.7.1} --username admin --password-file ./password --name {name:first}")
+ENROLL = Command("bessemer node enroll {bmc:10.0.9.1} --username admin --password-file ./password --name {name:first}")
 DOCTOR = Command("bessemer doctor")
 RESTART_AFTER_UPGRADE = Command("systemctl restart bessemer-api bessemer-image-cache bessemer-conductor")
 START_NATS_AFTER_UPGRADE = Command("bessemer cluster settings nats.url=hosts")
