@@ -105,6 +105,8 @@ mod tests {
             ("instance_info", "skip_block_device", protection),
             ("extra", "skip_block_devices", protection),
             ("properties", "redfish_address", "did you mean driver_info.redfish_address?"),
+            ("properties", "automated_clean", "did you mean the field automated_clean?"),
+            ("extra", "protected", "did you mean the field protected?"),
             ("properties", "boot_mode", "did you mean boot_mode in properties.capabilities?"),
         ] {
             let found = of_spec(&spec(section, key, json!([])));

@@ -21,6 +21,9 @@ const NEAR_MISS_EDITS_MAX: usize = 2;
 /// The properties that keep data safe. They are reported even in `extra`.
 const DISK_KEYS: [&str; 3] = ["skip_block_devices", "root_device", "erase_block_devices"];
 
+/// The fields of a node that keep data safe, which are easily taken for keys.
+const SAFETY_FIELDS: [&str; 2] = ["automated_clean", "protected"];
+
 /// The level of support for a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Support {
@@ -68,6 +71,15 @@ pub(crate) fn is_listed_as_secret(key: &str) -> Option<bool> {
         entries.collect()
     });
     SECRETS.get(key).copied()
+}
+
+/// Whether the key is a probable misspelling of a secret one, such as `redfish_pasword`.
+pub(crate) fn resembles_secret(key: &str) -> bool {
+    static SECRETS: LazyLock<Vec<&str>> =
+        LazyLock::new(|| rows().filter(|it| it[3] == "yes").map(|it| it[1]).collect());
+    let mut similar =
+        SECRETS.iter().filter(|it| it.len().abs_diff(key.len()) <= NEAR_MISS_EDITS_MAX);
+    similar.any(|it| strsim::osa_distance(it, &key.to_ascii_lowercase()) <= NEAR_MISS_EDITS_MAX)
 }
 
 /// All keys.
@@ -166,6 +178,12 @@ pub(crate) fn misplaced_keys(spec: &NodeSpec) -> Vec<String> {
     let mut found = Vec::new();
     for (section, map) in sections {
         for name in map.keys().filter(|it| is_unknown(section, it)) {
+            if SAFETY_FIELDS.contains(&name.as_str()) {
+                found.push(format!(
+                    "{section}.{name} has no effect; did you mean the field {name}?"
+                ));
+                continue;
+            }
             // Operators keep notes of any name in `extra`.
             let is_wanted = |key: &&Key| section != "extra" || DISK_KEYS.contains(&key.name);
             let others = ["properties", "driver_info", "instance_info", "capabilities"].into_iter();

@@ -86,8 +86,8 @@ pub use inventory::{
     PciDevice,
 };
 pub use kernel_arguments::KernelArguments;
-pub(crate) use keys::is_listed_as_secret;
 pub use keys::{KEYS, Key, KeyProblem, Support, key_problems};
+pub(crate) use keys::{is_listed_as_secret, resembles_secret};
 pub(crate) use keys::{key_findings, misplaced_keys};
 pub use machine::{
     Architecture, BootChangeCause, Duplicate, Machine, MachineFact, MachineHealth, MachineModel,
