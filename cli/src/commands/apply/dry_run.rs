@@ -71,19 +71,7 @@ impl Reconciler<'_> {
         for claim in &wanted.claims {
             trials.push(self.trial_of_claim(claim, wanted, &mut refusals).await?);
         }
-        // Together, the edits also reveal conflicts between the manifests.
-        let edits = trials.iter().flat_map(|it| it.edits.iter().map(|edit| (&it.name, edit)));
-        for batch in edits.collect::<Vec<_>>().chunks(CHANGES_MAX) {
-            let outcomes = self.try_all(batch.iter().map(|it| it.1.clone()).collect()).await?;
-            for ((name, _), outcome) in batch.iter().zip(outcomes) {
-                for warning in &outcome.warnings {
-                    eprintln!("warning: {}", escaped(&format!("{name}: {warning}")));
-                }
-                if !outcome.refusal.is_empty() {
-                    refusals.entry(name.to_string()).or_insert(outcome.refusal);
-                }
-            }
-        }
+        self.try_edits(&trials, &mut refusals).await?;
         // Config drives are too large for one request.
         for Trial { name, mut edits, order, is_enrolled, is_previewed } in trials {
             let Some(order) = order.filter(|_| !refusals.contains_key(&name)) else { continue };
@@ -109,6 +97,37 @@ impl Reconciler<'_> {
             0 => Ok(()),
             count => Err(Failure::refused(format!("{count} of the manifests would be refused"))),
         }
+    }
+
+    /// Prints the warnings of these machines' edits, before a run destroys any data. The run itself
+    /// reports refusals, and does not need the right to try changes.
+    pub(super) async fn warn_of_edits(&self, machines: Vec<&Machine>) {
+        let mut trials = Vec::new();
+        for machine in machines {
+            trials.extend(self.trial(machine).await);
+        }
+        let _ = self.try_edits(&trials, &mut BTreeMap::new()).await;
+    }
+
+    /// Together, the edits also reveal conflicts between the manifests.
+    async fn try_edits(
+        &self,
+        trials: &[Trial],
+        refusals: &mut BTreeMap<String, String>,
+    ) -> Result<(), Error> {
+        let edits = trials.iter().flat_map(|it| it.edits.iter().map(|edit| (&it.name, edit)));
+        for batch in edits.collect::<Vec<_>>().chunks(CHANGES_MAX) {
+            let outcomes = self.try_all(batch.iter().map(|it| it.1.clone()).collect()).await?;
+            for ((name, _), outcome) in batch.iter().zip(outcomes) {
+                for warning in &outcome.warnings {
+                    eprintln!("warning: {}", escaped(&format!("{name}: {warning}")));
+                }
+                if !outcome.refusal.is_empty() {
+                    refusals.entry(name.to_string()).or_insert(outcome.refusal);
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn check_partly(&self, wanted: &Wanted) -> Result<(), Failure> {

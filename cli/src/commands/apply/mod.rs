@@ -166,6 +166,8 @@ impl Apply {
                 Failure::refused(message).hint("nothing was done; raise --max-nodes to allow this")
             );
         }
+        let erased = wanted.machines.iter().zip(&plan).filter(|it| it.1.destroys_data);
+        Box::pin(applied.warn_of_edits(erased.map(|it| it.0).collect())).await;
         let is_stdin_used = self.files.iter().any(|file| file.as_os_str() == "-");
         if !self.yes
             && plan.iter().any(|it| it.destroys_data)

@@ -75,7 +75,7 @@ pub fn of_login(spec: &DeploymentSpec) -> Option<String> {
     });
     (spec.deploy_interface == DeployInterface::Direct && !has_login).then(|| {
         "the deployment has no SSH key and no user data, so nobody can log in unless the image has \
-         an account of its own; add one with --ssh-key or --user-data"
+         an account of its own; add one (in a command, --ssh-key or --user-data)"
             .to_owned()
     })
 }

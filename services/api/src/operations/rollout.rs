@@ -25,8 +25,10 @@ use crate::operations::caller::{Caller, Requester};
 use crate::operations::node::mistakes;
 use crate::operations::node::order::allocation_condition;
 use crate::operations::project;
-
 use crate::operations::reference::{NodeReference, new_id};
+
+/// The most mistakes that a plan names.
+const MISTAKES_MAX: usize = 20;
 
 impl Api {
     pub(crate) async fn plan_rollout(
@@ -181,6 +183,21 @@ fn allocated(state: &State, spec: &RolloutSpec, nodes: &[NodeId]) -> Option<Stri
     ))
 }
 
+/// Each mistake in the nodes' settings once, with the first node that has it.
+fn mistaken(project: Option<&str>, state: &State, nodes: &[NodeId]) -> Vec<String> {
+    let mut found = BTreeMap::<String, (&Node, usize)>::new();
+    for node in nodes.iter().filter_map(|id| state.node(*id)) {
+        for mistake in mistakes::of_node(project, state, node, &[]) {
+            found.entry(mistake).and_modify(|it| it.1 += 1).or_insert((node, 0));
+        }
+    }
+    let warning = |(mistake, (node, more)): (String, (&Node, usize))| match more {
+        0 => format!("{}: {mistake}", node.label()),
+        _ => format!("{} and {more} more: {mistake}", node.label()),
+    };
+    found.into_iter().take(MISTAKES_MAX).map(warning).collect()
+}
+
 /// A rollout request in domain types.
 struct RolloutRequest {
     spec: RolloutSpec,
@@ -203,6 +220,7 @@ impl Api {
         let plan = state.plan_rollout_with(&spec, &nodes, image_bytes, &terms)?;
         let mut kept = kept_by_rebuilds(&state, &spec, &plan.nodes, &terms);
         kept.extend(allocated(&state, &spec, &plan.nodes).into_iter().chain(warning));
+        kept.extend(mistaken(requester.who.project(), &state, &plan.nodes));
         let id = RolloutId::new(new_id(&request.id)?);
         let planned = Rollout::new(id, spec, plan, caller.actor, now());
         let mut message = rollout::whole_to_proto(&state, &planned);

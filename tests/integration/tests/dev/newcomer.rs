@@ -36,6 +36,7 @@ async fn mistaken_key_is_named_by_every_write_and_every_preview() {
         &format!("apply -f {} --dry-run", manifest.display()),
         &format!("node deploy machine-1 --image {image} --provide --dry-run"),
         "node provide machine-1 --wait",
+        &format!("rollout plan machine-1 --image {image}"),
         &format!("rollout apply machine-1 --image {image} --dry-run"),
     ] {
         let shown = text(&dev, line).await;
@@ -54,7 +55,7 @@ async fn first_error_names_the_option_to_add() {
         (format!("--image {image} --dry-run"), "add --provide"),
         ("--image http://127.0.0.1:9/a --provide".to_owned(), "add --checksum"),
         ("--image http://127.0.0.1:9/a --provide --dry-run".to_owned(), "add --checksum"),
-        (format!("--image {image} --provide --dry-run"), "add one with --ssh-key"),
+        (format!("--image {image} --provide --dry-run"), "--ssh-key or --user-data"),
     ] {
         let shown = text(&dev, &format!("node deploy machine-1 {options}")).await;
         assert!(shown.contains(expected), "{options}: {shown}");
