@@ -3,6 +3,10 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 
+use bessemer_client::Error;
+use bessemer_domain::Cause;
+use tonic::Code;
+
 use crate::failure::Failure;
 use crate::output::escaped;
 
@@ -30,6 +34,22 @@ pub(crate) fn destruction(names: &[&str], terminal: impl Read) -> Result<(), Fai
 /// The question of `--confirm`, below a preview. `action` is a verb such as `undeploy`.
 pub(crate) fn action(action: &str, names: &[&str]) -> Result<(), Failure> {
     ask(&question(action, names), io::stdin())
+}
+
+/// The failure of a confirmed command whose preview no longer holds.
+pub(crate) fn outdated(message: &str) -> Failure {
+    Failure::refused(message).hint("repeat the command for a new preview")
+}
+
+/// `None` unless the request was refused because its node changed during the question.
+pub(crate) fn as_outdated(error: &Error) -> Option<Failure> {
+    let Error::Refused(refusal) = error else { return None };
+    let is_outdated = refusal.cause() == Some(Cause::PreviewOutdated.as_str());
+    if is_outdated && !refusal.metadata.contains_key("field") {
+        return Some(outdated(&refusal.message));
+    }
+    (is_outdated || refusal.code == Code::Aborted)
+        .then(|| outdated("the node has changed since the preview; nothing was done"))
 }
 
 fn question(action: &str, names: &[&str]) -> String {

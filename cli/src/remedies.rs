@@ -21,14 +21,14 @@ pub(crate) const fn as_command(remedy: Remedy) -> Option<&'static str> {
         Remedy::TakeMachine => {
             "if the board was moved here, run `bessemer node accept-machine --force`"
         }
-        Remedy::Unprotect => "`bessemer node set --protected false` removes the protection",
-        Remedy::Unretire => "`bessemer node set --retired false` returns the node to service",
-        Remedy::EndMaintenance => "`bessemer node maintenance off` ends it",
+        Remedy::Unprotect => "`bessemer node set NODE --protected false` removes the protection",
+        Remedy::Unretire => "`bessemer node set NODE --retired false` returns it to service",
+        Remedy::EndMaintenance => "`bessemer node maintenance off NODE` ends it",
         Remedy::ChooseImage => {
             "`bessemer image list` lists the images; a path begins with `./` or `/`"
         }
         Remedy::SkipBootCheck => {
-            "`bessemer node set --property skip_boot_check=true` skips this check"
+            "`bessemer node set NODE --property skip_boot_check=true` skips this check"
         }
         Remedy::OmitBootWait => "omit --wait-for-boot; for a rebuild, add --reset boot-wait",
         Remedy::ConfigureNetwork => "`bessemer node validate` checks the node's ports and networks",

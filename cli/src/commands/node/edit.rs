@@ -140,7 +140,10 @@ impl Delete {
                 request.node = shown.metadata.clone().unwrap_or_default().id;
                 request.version = if version == 0 { shown.version } else { version };
             }
-            session.client.delete_node(request).await.map_err(Failure::from)
+            session.client.delete_node(request).await.map_err(|error| {
+                let outdated = confirm::as_outdated(&error).filter(|_| !shown.is_empty());
+                outdated.unwrap_or_else(|| error.into())
+            })
         };
         match meant {
             // Do not read the node first: a retry with the same command id must succeed after it is

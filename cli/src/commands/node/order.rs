@@ -108,7 +108,10 @@ impl Order {
             let facts = confirmed.get(&asked.node).cloned().transpose().map_err(with_options)?;
             let mut order = order(action(asked));
             order.expected_facts.extend(facts);
-            let node = Box::pin(send(&session.client, order)).await.map_err(with_options)?;
+            let node = Box::pin(send(&session.client, order)).await.map_err(|error| {
+                let outdated = confirm::as_outdated(&error).filter(|_| !confirmed.is_empty());
+                outdated.unwrap_or_else(|| with_options(error))
+            })?;
             let goal = goal(&node);
             Ok((node, goal))
         };

@@ -179,7 +179,7 @@ impl RolloutArguments {
         confirm::action(if self.rebuild { "rebuild" } else { "deploy" }, &names)?;
         if read().await != shown {
             let message = "a node or the image has changed since the preview; nothing was done";
-            return Err(Failure::refused(message).hint("repeat the command for a new preview"));
+            return Err(confirm::outdated(message));
         }
         Ok(())
     }

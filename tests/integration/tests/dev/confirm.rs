@@ -99,7 +99,7 @@ async fn deletion_and_rollout_stop_if_a_node_changes_during_the_question() {
 
     let delete = "node delete machine-2";
     let (code, shown) = at_terminal(&dev, delete, "node set machine-2 --owner a", "y").await;
-    assert_eq!(code, 2, "{shown}");
+    assert!(code == 2 && shown.contains("repeat the command for a new preview"), "{shown}");
     assert_eq!(states(&dev).await, ["active", "manageable"]);
     assert_eq!(at_terminal(&dev, delete, "", "y").await.0, 0);
     assert!(!dev.bessemer("node show machine-2").await.status.success());
@@ -115,5 +115,19 @@ async fn nothing_is_asked_of_a_script_or_for_a_harmless_command() {
         let (code, shown) = at_terminal(&dev, line, "", "n").await;
         assert!(code == 0 && !shown.contains("[y/N]"), "{line}: {shown}");
     }
+    dev.interrupt().await;
+}
+
+#[tokio::test]
+async fn apply_warns_of_a_misspelt_protection_before_it_asks() {
+    let (dev, data, _) = with_machines().await;
+    let manifest = data.path().join("node.yaml");
+    let spec = "{driver: fake, properties: {skip_block_device: []}}";
+    let node = format!("apiVersion: bessemer/v1\nkind: Node\nmetadata: {{name: c}}\nspec: {spec}");
+    std::fs::write(&manifest, node).unwrap();
+    let (code, shown) =
+        at_terminal(&dev, &format!("apply -f {}", manifest.display()), "", "n").await;
+    let (before, _) = shown.split_once("[y/N]").expect(&shown);
+    assert!(code == 2 && before.contains("did you mean skip_block_devices?"), "{shown}");
     dev.interrupt().await;
 }
