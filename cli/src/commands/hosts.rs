@@ -141,7 +141,8 @@ async fn join_token(session: &Session, valid_for: Duration) -> Result<(), Failur
     }
     print(&format!("{token}\n"))?;
     eprintln!(
-        "\nWithin {}, run on one new host: bessemer init --address ITS-IP --join TOKEN",
+        "\nWithin {}, run on one new host: bessemer init --address ITS-IP --join TOKEN\n\
+         If the BMCs have a network of their own, add --bmc-address with its IP on that network.",
         quantity::duration(valid_for)
     );
     Ok(())

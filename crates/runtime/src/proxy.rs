@@ -17,7 +17,10 @@ pub struct Proxy(Option<Box<reqwest::Proxy>>);
 #[non_exhaustive]
 pub enum InvalidProxy {
     /// The value of `proxy` is not the URL of an HTTP proxy.
-    #[error("must be a URL such as http://HOST:3128 or https://USER:PASSWORD@HOST:3128")]
+    #[error(
+        "must be a URL such as http://HOST:3128 or https://USER:PASSWORD@HOST:3128, with \
+             the login percent-encoded"
+    )]
     Url,
     /// Only `no_proxy` is set.
     #[error("is not set, so no_proxy has no effect; set both, or remove no_proxy")]

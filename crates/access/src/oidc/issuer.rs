@@ -22,7 +22,7 @@ pub(crate) enum IssuerError {
     OtherIssuer { url: String, issuer: String },
     #[error("{url} returned an unexpected response ({status}): {error}")]
     Response { url: String, status: reqwest::StatusCode, error: serde_json::Error },
-    #[error("{}", with_source(.0))]
+    #[error("{}", bessemer_runtime::chain(.0))]
     Request(reqwest::Error),
 }
 
@@ -132,12 +132,6 @@ async fn body<T: DeserializeOwned>(answer: Response) -> Result<T, IssuerError> {
         status,
         error,
     })
-}
-
-/// Formats an error with its source, which reqwest's `Display` omits.
-fn with_source(error: &reqwest::Error) -> String {
-    let cause = std::error::Error::source(error).map(|cause| format!(": {cause}"));
-    format!("{error}{}", cause.unwrap_or_default())
 }
 
 fn is_loopback(url: &Url) -> bool {

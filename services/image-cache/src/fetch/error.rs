@@ -6,8 +6,8 @@ use http::StatusCode;
 
 use crate::error::PrepareError;
 
-const PROXY_NOTE: &str =
-    "the image cache uses http.proxy and http.no_proxy, and ignores proxy environment variables";
+const PROXY_NOTE: &str = "the image cache uses the site setting `proxy` or its own http.proxy, and \
+                          ignores proxy environment variables";
 
 /// A failed request, with a message for the user.
 #[derive(Debug)]
