@@ -338,8 +338,9 @@ fn plan_lines(node: &Node, kind: &str, now: SystemTime) -> String {
 fn inventory(status: &NodeStatus) -> String {
     let Some(inventory) = &status.inventory else { return String::new() };
     let mut lines = vec![format!(
-        "{} CPUs ({} {}), {} memory",
+        "{} {} ({} {}), {} memory",
         inventory.cpu_count,
+        if inventory.cpu_count == 1 { "CPU" } else { "CPUs" },
         inventory.cpu_architecture,
         inventory.cpu_model,
         quantity::bytes(inventory.memory_bytes)

@@ -39,7 +39,7 @@ async fn deployment_switches_to_the_mode_of_its_image_and_a_reboot_keeps_it() {
     site.succeeds("node power reboot n --wait").await;
     assert_eq!(site.bmc(0).shows(SYSTEM, MODE), "Legacy");
     assert_eq!(site.status("n").await.boot_mode, "bios");
-    assert!(site.succeeds("node history n").await.contains("boot_mode_changed"));
+    assert!(site.succeeds("node history n --events").await.contains("boot_mode_changed"));
 
     site.succeeds("node boot-mode uefi n --wait").await;
     assert_eq!(site.bmc(0).shows(SYSTEM, MODE), "UEFI");

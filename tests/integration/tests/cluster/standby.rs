@@ -92,7 +92,7 @@ async fn node_overrides_the_site_and_an_idle_machine_is_powered_off() {
     site.fails("node inspect n --wait", &["driver_info.fast_track", "true or false"]).await;
     site.succeeds("node set n --driver-info fast_track=true").await;
     site.succeeds("node inspect n --wait").await;
-    assert!(site.succeeds("node history n").await.contains("the agent stays up for 1 s"));
+    assert!(site.succeeds("node history n --events").await.contains("the agent stays up for 1 s"));
     let status = site.until("n", |status| status.power_state() == PowerState::Off).await;
     assert_eq!((status.idle_until, status.last_error.as_str()), (None, ""));
 }

@@ -296,9 +296,10 @@ async fn commands_in_sentences_exist() {
 
 /// Whether help lists the word as a command.
 fn is_command(help: &str, word: &str) -> bool {
-    let commands = help.lines().skip_while(|line| !line.starts_with("Commands:"));
-    let mut names = commands.skip(1).take_while(|line| !line.is_empty());
-    names.any(|line| line.split_whitespace().next() == Some(word) && line.starts_with("  "))
+    let is_heading = |line: &str| line.to_lowercase().ends_with("commands:");
+    let groups = help.split("\n\n").filter(|it| it.lines().next().is_some_and(is_heading));
+    let mut names = groups.flat_map(str::lines).filter_map(|line| line.strip_prefix("  "));
+    names.any(|line| line.split(' ').next() == Some(word))
 }
 
 async fn help(path: &[&str]) -> Result<String, std::io::Error> {

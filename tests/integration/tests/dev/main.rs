@@ -207,7 +207,7 @@ async fn command_acts_on_multiple_nodes() {
             "--version requires a single node, but 2 are selected",
         ),
         ("node manage --select name=machine-1 --version 4", "a single node by its name or id"),
-        ("node provide --select name=machine-1", "machine-1: error: "),
+        ("node provide --select name=machine-1", "error: machine-1: "),
         ("node manage machine-[2-1]", "goes backwards"),
         ("node manage --select colour=red", "`colour` is not one of"),
         ("node manage --select state=active", "no node matches --select"),

@@ -369,7 +369,7 @@ async fn inspection_reads_the_firmware_while_the_machine_runs() {
 async fn verification_records_the_system_of_a_node_that_names_none() {
     let site = crate::redfish_site::Site::start(1).await;
     site.enroll(0, "n", "").await;
-    let history = site.succeeds("node history n").await;
+    let history = site.succeeds("node history n --events").await;
     assert_eq!(history.matches("system /redfish/v1/Systems/1").count(), 1, "{history}");
 }
 
