@@ -239,6 +239,7 @@ impl Ledger {
             identity: identity.clone(),
             awaited,
             receiving: Arc::default(),
+            stopping: stopping.clone(),
         };
         let service = RaftServiceServer::new(service)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)

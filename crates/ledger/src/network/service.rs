@@ -13,6 +13,7 @@ use pb::snapshot_message::Part;
 use pb::snapshot_reply::Reply;
 use tokio::sync::{Mutex, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::convert::{append_from_pb, appended_to_pb, from_message, to_message};
@@ -50,6 +51,7 @@ pub struct PeerService {
     pub(crate) awaited: Awaited,
     /// Serializes incoming snapshots, which share one temporary file.
     pub(crate) receiving: Arc<Mutex<()>>,
+    pub(crate) stopping: CancellationToken,
 }
 
 impl fmt::Debug for PeerService {
@@ -213,7 +215,8 @@ impl pb::raft_service_server::RaftService for PeerService {
         });
         let answers = self.route.raft.stream_append(requests);
         let answers = answers.map(|answer| answer.map(appended_to_pb).map_err(stopped));
-        Ok(Response::new(answers.boxed()))
+        // An idle leader never ends its stream, which would keep the connection and the store open.
+        Ok(Response::new(answers.take_until(self.stopping.clone().cancelled_owned()).boxed()))
     }
 
     async fn install_snapshot(
