@@ -18,7 +18,10 @@ use crate::commands::node::steps;
 use crate::failure::Failure;
 use crate::output::quantity;
 
-/// The interval of progress lines within one step.
+/// As in `MiB`.
+const UNIT_CHARACTERS_MAX: usize = 3;
+
+/// The interval of progress lines that differ only in their figures.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The interval of reminders while the progress stays the same.
@@ -167,20 +170,20 @@ impl<'a> Run<'a> {
         let status = node.status.clone().unwrap_or_default();
         let has_plan = !status.target_provision_state.is_empty();
         self.evidence.borrow_mut().logs.extend(status.operation.map(|it| (*it, Vec::new())));
-        let mut shown = (String::new(), String::new(), Instant::now());
+        let mut shown = (String::new(), Instant::now());
         let show = |node: &v1::Node| {
-            let Some((step, line)) = progress(node) else { return };
-            let is_due = shown.2.elapsed() >= PROGRESS_INTERVAL;
-            if step != shown.0 || (is_due && line != shown.1) {
+            let Some(line) = progress(node) else { return };
+            let is_due = shown.1.elapsed() >= PROGRESS_INTERVAL;
+            if has_other_words(&line, &shown.0) || (is_due && line != shown.0) {
                 note(&format!("  {line}"));
-                shown = (step, line.clone(), Instant::now());
-            } else if shown.2.elapsed() >= REMINDER_INTERVAL {
+                shown = (line.clone(), Instant::now());
+            } else if shown.1.elapsed() >= REMINDER_INTERVAL {
                 note(&format!(
                     "  no change for {}{}",
                     quantity::duration(REMINDER_INTERVAL),
                     self.networks()
                 ));
-                shown.2 = Instant::now();
+                shown.1 = Instant::now();
             }
             self.progress.replace(line);
         };
@@ -229,8 +232,8 @@ impl<'a> Run<'a> {
     }
 }
 
-/// The running step's name, and a line on its progress.
-fn progress(node: &v1::Node) -> Option<(String, String)> {
+/// A line on the progress of the running step.
+fn progress(node: &v1::Node) -> Option<String> {
     let status = node.status.as_ref()?;
     let waiting = status.waiting_on.as_ref().filter(|it| it.until.is_some())?;
     let step = match steps::running(status) {
@@ -242,6 +245,14 @@ fn progress(node: &v1::Node) -> Option<(String, String)> {
     for part in [&waiting.boot_progress, &waiting.retried_error] {
         parts.extend((!parts[0].contains(part)).then(|| part.clone()));
     }
-    let line = format!("{step}: {}", parts.join("; "));
-    Some((step, line))
+    Some(format!("{step}: {}", parts.join("; ")))
+}
+
+/// Whether two lines differ in more than their figures and units.
+fn has_other_words(line: &str, other: &str) -> bool {
+    let words = |text: &str| {
+        let all = text.split(|it: char| !it.is_alphabetic());
+        all.filter(|it| it.len() > UNIT_CHARACTERS_MAX).map(str::to_owned).collect::<Vec<_>>()
+    };
+    words(line) != words(other)
 }
