@@ -150,7 +150,7 @@ fn details(preview: &v1::OrderPreview, choice: Option<&str>) -> Markup {
             @for (label, value) in summary(preview) { div { dt { (label) } dd { (value) } } }
         }
         @if !preview.disks.is_empty() {
-            table {
+            div.scroll tabindex="0" { table {
                 thead { tr {
                     @if choice.is_some() { th { "Root" } }
                     @for title in DISK_COLUMNS { th { (title) } }
@@ -159,7 +159,7 @@ fn details(preview: &v1::OrderPreview, choice: Option<&str>) -> Markup {
                     @if let Some(chosen) = choice { td { (radio(row, chosen)) } }
                     @for cell in cells { td { (cell) } }
                 } } }
-            }
+            } }
             @if let Some(chosen) = choice {
                 input type="hidden" name="previewed_disk" value=(chosen);
                 label {
