@@ -99,7 +99,7 @@ fn row(state: &State, mut nodes: Vec<&Node>, may_act: bool) -> Markup {
     html! { tr {
         td.right.failed { b { (nodes.len()) } }
         td.wrap.cause {
-            (with_code(&cause))
+            (with_code(&with_short_digests(&cause)))
             @if let Some(known) = Reason::named(reason) {
                 div.note { (reason) ": " (with_code(known.remedy())) }
             }
@@ -112,4 +112,25 @@ fn row(state: &State, mut nodes: Vec<&Node>, may_act: bool) -> Markup {
         }
         @if may_act { td.right { (retry::buttons(state, &nodes)) } }
     } }
+}
+
+/// The table of nodes and each node's page have the whole digests.
+fn with_short_digests(text: &str) -> String {
+    let shorten = |piece: &str| {
+        let rest = piece.trim_start_matches(|it: char| it.is_ascii_hexdigit());
+        let is_digest = piece.len() - rest.len() >= 64;
+        if is_digest { format!("{}…{rest}", &piece[..12]) } else { piece.to_owned() }
+    };
+    text.split_inclusive(' ').map(shorten).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_digests_are_shortened() {
+        let text = format!("dead disk has sha256 {}, expected é", "ab".repeat(32));
+        assert_eq!(with_short_digests(&text), "dead disk has sha256 abababababab…, expected é");
+    }
 }
