@@ -1,5 +1,6 @@
 //! The text of one command's help.
 
+use clap::builder::PossibleValue;
 use clap::{Arg, Command};
 use console::style;
 
@@ -133,19 +134,15 @@ impl Page<'_> {
             text += &format!(" [default:{GLUE}{defaults}]");
         }
         text += &variable(argument);
-        let mut values = argument.get_possible_values();
-        values.retain(|it| {
-            takes_values && !argument.is_hide_possible_values_set() && !it.is_hide_set()
-        });
+        let values = shown_values(argument);
         if self.is_long && values.iter().any(|it| it.get_help().is_some()) {
             text += "\nPossible values:";
             for value in values {
                 let help = value.get_help().map(|it| format!(": {it}")).unwrap_or_default();
                 text += &format!("\n- {}{help}", value.get_name());
             }
-        } else if !values.is_empty() {
-            let names: Vec<_> = values.iter().map(|it| it.get_name()).collect();
-            text += &format!(" [possible{GLUE}values:{GLUE}{}]", names.join(", "));
+        } else {
+            text += &value_names(argument);
         }
         text
     }
@@ -158,7 +155,8 @@ impl Page<'_> {
         (!names.is_empty()).then(|| wrap(&first, 2, &names.join(" ")))
     }
 
-    /// Only the program's own `--help` describes them. That of a command names their variables.
+    /// Only the program's own `--help` describes them. That of a command names their variables
+    /// and values.
     fn global_options(&self) -> Option<Vec<String>> {
         if !self.is_long {
             let text = "`--help` describes all options, and `bessemer --help` the global ones.";
@@ -168,7 +166,8 @@ impl Page<'_> {
             return None;
         }
         let options = self.command.get_arguments().filter(|it| it.is_global_set());
-        let mut rows: Vec<_> = options.map(|it| (term(it), variable(it))).collect();
+        let mut rows: Vec<_> =
+            options.map(|it| (term(it), variable(it) + &value_names(it))).collect();
         rows.push(("-h, --help".to_owned(), "`bessemer --help` describes these".to_owned()));
         render_sections(&[(GLOBAL_HEADING.to_owned(), rows)]).pop()
     }
@@ -201,6 +200,20 @@ fn term(argument: &Arg) -> String {
 fn variable(argument: &Arg) -> String {
     let name = argument.get_env().map(|it| it.to_string_lossy());
     name.map(|name| format!(" [env:{GLUE}{name}]")).unwrap_or_default()
+}
+
+fn shown_values(argument: &Arg) -> Vec<PossibleValue> {
+    let is_shown = argument.get_action().takes_values() && !argument.is_hide_possible_values_set();
+    argument.get_possible_values().into_iter().filter(|it| is_shown && !it.is_hide_set()).collect()
+}
+
+fn value_names(argument: &Arg) -> String {
+    let values = shown_values(argument);
+    let names: Vec<_> = values.iter().map(PossibleValue::get_name).collect();
+    if names.is_empty() {
+        return String::new();
+    }
+    format!(" [possible{GLUE}values:{GLUE}{}]", names.join(", "))
 }
 
 fn first_sentence(text: &str) -> String {
