@@ -18,6 +18,9 @@ def operations(lab: Lab) -> None:
     case(f"node deploy n {a} --provide --no-wait --command-id {deployment}")
     case(f"operation show {deployment} --wait", "n", output=shown)
     case(f"operation show {absent}", note="absent")
+    if lab.has("operation cancel"):
+        case(f"operation cancel {deployment}", "n", note="ended")
+        case(f"operation cancel {absent}", note="absent")
     case(f"node logs n --operation {deployment}")
     case("node logs n --source conductor --follow")
     case("node logs absent")

@@ -431,6 +431,8 @@ def cluster(lab: Lab) -> None:
     lab.stop("conductor")
     lab.wait_until(lambda: not lab.is_online("conductor"), "the conductor to be offline")
     case("doctor", note="no conductor")
+    if lab.has("version"):
+        case("version")
     if lab.has("conductor forget"):
         case("conductor forget conductor")
 
