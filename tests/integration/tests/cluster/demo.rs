@@ -45,8 +45,8 @@ async fn the_demo_deploys_checks_and_leaves_nothing_behind() {
     for promised in [
         "2 of 2 disks are the image",
         "none missing, none altered",
-        "deploying → active",
-        "deploy.write_image done",
+        "demo  succeeded",
+        "done, 256 MiB from ",
         "identical",
         "of demo-2",
         "2 machines deployed",

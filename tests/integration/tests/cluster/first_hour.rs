@@ -186,7 +186,7 @@ async fn a_local_image_is_uploaded_and_the_deployment_ends_when_the_system_repor
     assert!(run("node manage m --wait").await.unwrap().status.success());
     let deploy = "node deploy m --image os.qcow2 --ssh-key id.pub --wait-for-boot";
     let refused = said(&run(deploy).await.unwrap());
-    assert!(refused.contains("--provide cleans the node first"), "{refused}");
+    assert!(refused.contains("add --provide: it cleans the node first"), "{refused}");
 
     // Simulate cloud-init.
     let boot = async {

@@ -170,8 +170,13 @@ async fn wrong_checksum_after_an_early_boot_writes_nothing_and_powers_off() {
     until_event(&site, "node.agent_bound", 1).await;
     drop(hold);
     site.until("n", |status| status.provision_state == "deploy failed").await;
-    until_event(&site, "node.power_changed", 1).await;
-    assert_eq!(site.bmc(0).shows(SYSTEM, "/PowerState"), "Off");
+    // The first recorded change of power can be the start.
+    let is_off = async || match site.bmc(0).shows(SYSTEM, "/PowerState") {
+        power if power == "Off" => Ok(()),
+        power => Err(power.to_string()),
+    };
+    let limit = std::time::Duration::from_secs(60);
+    bessemer_testkit::wait_for("the power-off", limit, is_off).await.unwrap();
     assert_eq!(digest_of_prefix(&site.file(0, "a.img"), IMAGE_BYTES).unwrap(), before);
 }
 
