@@ -431,7 +431,7 @@ impl Definition {
             }
             Kind::Url => (
                 items.len() == 1 && are_urls(&["http", "https"]),
-                "a URL such as http://HOST:PORT".into(),
+                "a URL such as http://HOST:4317".into(),
             ),
             Kind::Urls => {
                 (are_urls(&["http", "https"]), "a list of URLs such as https://HOST:6390".into())
