@@ -79,6 +79,7 @@ const NON_EXHAUSTIVE_FILES: &[&str] = &[
     "bessemer/v1/site.proto",
     "bessemer/v1/survey.proto",
     "bessemer/v1/erasure.proto",
+    "bessemer/v1/firmware.proto",
     "bessemer/v1/image_maintenance.proto",
     "bessemer/v1/image_relay.proto",
     "bessemer/v1/logs.proto",

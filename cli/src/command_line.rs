@@ -15,6 +15,7 @@ use crate::commands::cluster::ClusterCommand;
 use crate::commands::conductor::ConductorCommand;
 use crate::commands::doctor::Doctor;
 use crate::commands::event::EventCommand;
+use crate::commands::firmware::FirmwareCommand;
 use crate::commands::hosts::HostCommand;
 use crate::commands::image::ImageCommand;
 use crate::commands::inspection_rule::InspectionRuleCommand;
@@ -127,6 +128,9 @@ enum Command {
     /// Deploy an image to many nodes in stages.
     #[command(subcommand)]
     Rollout(RolloutCommand),
+    /// Compare the fleet's firmware with its baselines.
+    #[command(subcommand)]
+    Firmware(FirmwareCommand),
     /// Query BMCs directly from this computer.
     #[command(subcommand)]
     Bmc(BmcCommand),
@@ -231,6 +235,7 @@ impl CommandLine {
             Command::Import(command) => Box::pin(command.run(session)).await,
             Command::Apply(apply) => Box::pin(apply.run(&session()?)).await,
             Command::Rollout(command) => Box::pin(command.run(&session()?)).await,
+            Command::Firmware(command) => Box::pin(command.run(&session()?)).await,
             Command::Bmc(command) => {
                 let session = command.needs_cluster().then(session).transpose()?;
                 Box::pin(command.run(session.as_ref(), self.global.output)).await

@@ -8,6 +8,7 @@ pub(crate) mod cluster;
 pub(crate) mod conductor;
 pub(crate) mod doctor;
 pub(crate) mod event;
+pub(crate) mod firmware;
 pub(crate) mod hosts;
 pub(crate) mod image;
 pub(crate) mod image_argument;

@@ -40,8 +40,9 @@ impl Selection {
         }
         nodes.retain(|node| wanted.is_empty() || names(node).any(|it| wanted.contains(it)));
         let Some(selector) = &self.select else { return Ok(nodes) };
-        if let Some(field) =
-            [Field::Failed, Field::ObserveOnly].iter().find(|it| selector.mentions(**it))
+        if let Some(field) = [Field::Failed, Field::ObserveOnly, Field::Drift]
+            .iter()
+            .find(|it| selector.mentions(**it))
         {
             let name = field.as_str();
             return Err(Failure::refused(format!("--select: Ironic's nodes have no `{name}`")));

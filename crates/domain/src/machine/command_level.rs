@@ -4,6 +4,7 @@ use crate::machine::{CommandBody, ProvisionVerb};
 use crate::model::node::{FieldChange, HardwareType, RequestedStep, Step, StepReport, StepResult};
 use crate::model::observation::Observation;
 use crate::model::port::PortChange;
+use crate::model::selector::Field;
 use crate::model::site::SiteCommand;
 use crate::model::{FeatureLevel, Invalid};
 
@@ -150,6 +151,9 @@ impl CommandBody {
             Self::HandOverNodes { .. } => return FeatureLevel::LABELS_WRITES,
             Self::ResealConfigDrive { .. } => return FeatureLevel::SEALS_CONFIG_DRIVES,
             Self::CorrectClock {} => return FeatureLevel::CORRECTS_CLOCK,
+            Self::AllocateNodes { request } if request.placement.mentions(Field::Drift) => {
+                return FeatureLevel::TRACKS_FIRMWARE;
+            }
             Self::AllocateNodes { .. }
             | Self::RenewAllocations { .. }
             | Self::DeleteAllocations { .. }

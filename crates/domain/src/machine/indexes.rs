@@ -6,7 +6,8 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::machine::ring::Rings;
 use crate::model::Timestamp;
-use crate::model::ids::{AllocationId, NodeId, NodeName, RolloutId};
+use crate::model::baseline::Baseline;
+use crate::model::ids::{AllocationId, NodeId, NodeName, RolloutId, TemplateId};
 use crate::model::node::{BmcTarget, Node, NodeSpec, ProvisionState};
 
 /// Derived from the rest of the state, and rebuilt when a state is loaded.
@@ -29,6 +30,8 @@ pub(crate) struct Indexes {
     pub(crate) places: OrdMap<NodeId, (String, Timestamp, NodeId)>,
     /// In-flight nodes and their rollouts.
     pub(crate) rolling: OrdSet<(NodeId, RolloutId)>,
+    /// The runbooks that name versions or settings, parsed.
+    pub(crate) baselines: OrdMap<TemplateId, Arc<Baseline>>,
     pub(crate) rings: Arc<Rings>,
 }
 

@@ -154,6 +154,9 @@ impl FeatureLevel {
     /// From this level, a rollout can give each node its own network data.
     pub const COPIES_NETWORK_DATA: Self = Self(8);
 
+    /// From this level, the state has the machines' firmware values, and conductors poll them.
+    pub const TRACKS_FIRMWARE: Self = Self(8);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

@@ -1,6 +1,7 @@
 //! Values: ids, specs, deployments, disks, networks and reasons. Imports no other layer.
 
 pub mod allocation;
+pub mod baseline;
 mod cause;
 pub mod chassis;
 pub mod cleaning;
@@ -8,6 +9,7 @@ pub mod conductor;
 pub mod disks;
 pub mod erasure;
 mod feature;
+pub mod firmware_values;
 pub mod ids;
 pub mod inspection;
 mod invalid;

@@ -5,6 +5,7 @@ pub mod boot_mode;
 pub mod comparison;
 pub mod disks;
 pub mod effects;
+pub mod firmware;
 pub mod inspection;
 mod installer_disk;
 pub mod lookup;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bessemer_domain::State;
+use bessemer_domain::model::baseline::Drift;
 use bessemer_domain::model::node::ProvisionState;
 use bessemer_domain::model::rollout::Standing;
 use bessemer_domain::queries::effects;
@@ -34,6 +35,7 @@ struct ScrapedGauges {
     snapshot_index: Gauge<u64, AtomicU64>,
     member_lag: Family<[(&'static str, String); 1], Gauge<u64, AtomicU64>>,
     nodes: Family<Labels<1>, Gauge>,
+    drift: Family<Labels<1>, Gauge>,
     maintenance: Gauge,
     failed: Gauge,
     waiting: Gauge,
@@ -97,6 +99,7 @@ impl ScrapedGauges {
             self.member_lag.clone(),
         );
         r.register("nodes", "Nodes in each provision state", self.nodes.clone());
+        r.register("nodes_by_drift", "Nodes with a baseline, by drift", self.drift.clone());
         r.register("nodes_in_maintenance", "Nodes in maintenance", self.maintenance.clone());
         r.register("nodes_failed", "Nodes that have failed, in any state", self.failed.clone());
         r.register("nodes_waiting", "Nodes that wait for something", self.waiting.clone());
@@ -156,6 +159,11 @@ impl ScrapedGauges {
         for (provision_state, count) in ProvisionState::ALL.iter().zip(states) {
             let labels = [("provision_state", provision_state.as_str())];
             self.nodes.get_or_create(&labels).set(count);
+        }
+        let drifts: Vec<_> = state.nodes().filter_map(|node| state.drift(node)).collect();
+        for drift in Drift::ALL {
+            let count = drifts.iter().map(|it| i64::from(*it == drift)).sum();
+            self.drift.get_or_create(&[("drift", drift.as_str())]).set(count);
         }
         self.maintenance.set(maintenance);
         self.failed.set(state.nodes().map(|node| i64::from(node.has_failed())).sum());

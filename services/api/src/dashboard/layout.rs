@@ -17,6 +17,7 @@ pub(super) enum Tab {
     Fleet,
     Stuck,
     Rollouts,
+    Firmware,
     Images,
     Cluster,
     Events,
@@ -25,10 +26,11 @@ pub(super) enum Tab {
     None,
 }
 
-const TABS: [(Tab, &str, &str); 7] = [
+const TABS: [(Tab, &str, &str); 8] = [
     (Tab::Fleet, "/", "Fleet"),
     (Tab::Stuck, "/stuck", "Waiting"),
     (Tab::Rollouts, "/rollouts", "Rollouts"),
+    (Tab::Firmware, "/firmware", "Firmware"),
     (Tab::Images, "/images", "Images"),
     (Tab::Cluster, "/cluster", "Cluster"),
     (Tab::Events, "/events", "Events"),

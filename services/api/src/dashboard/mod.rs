@@ -11,6 +11,7 @@ mod chart;
 mod cluster;
 mod doctor;
 mod event;
+mod firmware;
 mod fleet;
 mod guard;
 mod image;
@@ -98,6 +99,7 @@ fn routes() -> Vec<Route<Arc<Dashboard>>> {
         GET "/rollouts/{rollout}" Read => rollout::one;
         GET "/rollouts/{rollout}/live" Read => rollout::one_live;
         POST "/rollouts/{rollout}/{action}" Operate => rollout::act;
+        GET "/firmware" Read => firmware::page;
         GET "/images" Read => image::page;
         GET "/images/add" Operate => add_image::form;
         POST "/images/add" Operate => add_image::add;

@@ -18,6 +18,7 @@ pub(crate) mod diagnose;
 pub(crate) mod discovery;
 mod enroll;
 pub(crate) mod event;
+pub(crate) mod firmware;
 pub(crate) mod heard;
 mod hold;
 pub(crate) mod image;

@@ -1,6 +1,7 @@
 //! Folds events into the state. Events are facts, so nothing is validated here.
 
 mod clock;
+mod firmware;
 mod rollout;
 
 use std::sync::Arc;
@@ -39,6 +40,7 @@ impl State {
         );
         self.now = self.now.max(sealed.record.at);
         self.fold_operations(&sealed.record);
+        self.fold_firmware(&sealed.record);
         self.fold(&sealed.record, Some(sealed.hash));
         self.tip = Tip { revision: sealed.record.revision, hash: sealed.hash };
     }
@@ -108,6 +110,7 @@ impl State {
                     spec_after!(record, TemplateCreated, TemplateUpdated),
                     record,
                 );
+                self.index_baseline(*id);
             }
             Subject::InspectionRule(id) => {
                 let spec = spec_after!(record, InspectionRuleCreated, InspectionRuleUpdated);

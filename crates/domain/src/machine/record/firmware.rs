@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::NodeChange;
 use crate::machine::Event;
-use crate::model::Timestamp;
 use crate::model::node::{FirmwareComponent, Node, Trigger};
 use crate::model::observation::updated_note;
+use crate::model::{FeatureLevel, Timestamp};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct FirmwareUpdates {
@@ -14,6 +14,8 @@ pub(crate) struct FirmwareUpdates {
     pub(crate) may_be_running: bool,
     /// The version that an update has last installed, and when, by component.
     pub(crate) installed: BTreeMap<String, (String, Timestamp)>,
+    /// The digest of the recorded values, from feature level 8. Conductors have only this.
+    pub(crate) digest: Option<String>,
 }
 
 impl FirmwareUpdates {
@@ -26,6 +28,9 @@ impl FirmwareUpdates {
         match change.event() {
             Event::FirmwareRecorded { firmware } => {
                 node.firmware = Some(change.record.revision);
+                if change.level >= FeatureLevel::TRACKS_FIRMWARE {
+                    self.digest = Some(firmware.digest());
+                }
                 let Some((_, index, _)) = node.current_step() else { return };
                 // The step notes each component whose new version it has read back.
                 for FirmwareComponent { name, version } in &firmware.components {
@@ -43,7 +48,10 @@ impl FirmwareUpdates {
             Event::ProvisionStateChanged { trigger: Trigger::Done, .. } => {
                 self.may_be_running = false;
             }
-            Event::MachineAccepted { .. } => self.installed.clear(),
+            Event::MachineAccepted { .. } => {
+                self.installed.clear();
+                self.digest = None;
+            }
             _ => {}
         }
     }

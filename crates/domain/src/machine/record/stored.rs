@@ -154,6 +154,9 @@ pub struct StoredParts {
     /// The last boot that an agent has reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) seen_boot: Option<SeenBoot>,
+    /// The digest of the recorded firmware values.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) firmware_digest: Option<String>,
 }
 
 /// Converts a record to its stored fields and back. The pattern has no `..`, so a new field does

@@ -5,11 +5,11 @@ use crate::model::erasure::ErasePolicy;
 use crate::model::ids::PlanId;
 use crate::model::json::text_of;
 use crate::model::node::{
-    DeployInterface, Node, NodeSpec, Plan, PlanKind, PlannedStep, Step, StepStatus, Trait,
+    DeployInterface, Node, NodeSpec, Plan, PlanKind, PlannedStep, Step, StepStatus,
     check_template_steps,
 };
 use crate::model::site::settings::{OFF, RUNBOOK, RUNBOOK_BY_CLASS, RUNBOOK_TRAITS};
-use crate::model::template::TemplateKind;
+use crate::model::template::Template;
 use crate::model::{FeatureLevel, Invalid, Problem, Reason};
 
 const NODE_RUNBOOK: &str = "driver_info.cleaning_runbook";
@@ -130,24 +130,18 @@ impl State {
         .filter(|(key, name)| *key != RUNBOOK_BY_CLASS.name || name != OFF)
     }
 
-    fn runbook_steps(&self, node: &Node) -> Result<Vec<Step>, Invalid> {
+    /// The runbook of the node's automated cleaning, if a setting names one.
+    pub(super) fn cleaning_runbook(&self, node: &Node) -> Result<Option<&Template>, Invalid> {
         let setting = self
             .runbook_setting(&node.spec)
             .filter(|_| self.feature_level >= FeatureLevel::OBSERVES_RESULTS);
-        let Some((key, name)) = setting else { return Ok(Vec::new()) };
-        let found = match name.parse() {
-            Ok(id) => self.templates().get(id),
-            Err(_) => Trait::runbook_name(&name)
-                .ok()
-                .and_then(|it| self.templates().find(&(TemplateKind::Runbook, it))),
-        };
-        let runbook = found.map(|it| &it.spec).filter(|it| {
+        let Some((key, name)) = setting else { return Ok(None) };
+        let found = self.runbook(&name).filter(|Template { spec, .. }| {
             // A node's owner can set its key, and must not reach the runbooks of other projects.
-            it.kind == TemplateKind::Runbook
-                && (key != NODE_RUNBOOK || it.owner.is_empty() || it.is_usable_by(&node.spec.owner))
+            key != NODE_RUNBOOK || spec.owner.is_empty() || spec.is_usable_by(&node.spec.owner)
         });
-        let runbook =
-            runbook.ok_or_else(|| Invalid::new(key, &name, "is not an existing runbook"))?;
+        let found = found.ok_or_else(|| Invalid::new(key, &name, "is not an existing runbook"))?;
+        let runbook = &found.spec;
         if self.site.setting(RUNBOOK_TRAITS) == Some(true) && !runbook.suits(&node.spec.traits) {
             let wanted = runbook.traits.first().unwrap_or(&runbook.name);
             let reason = format!(
@@ -155,6 +149,13 @@ impl State {
             );
             return Err(Invalid::new(key, &name, reason));
         }
+        Ok(Some(found))
+    }
+
+    fn runbook_steps(&self, node: &Node) -> Result<Vec<Step>, Invalid> {
+        let Some(Template { spec: runbook, .. }) = self.cleaning_runbook(node)? else {
+            return Ok(Vec::new());
+        };
         check_template_steps("runbook.steps", &runbook.steps, true)?;
         let mut steps = runbook.steps.clone();
         steps.sort_by_key(|step| std::cmp::Reverse(step.priority));

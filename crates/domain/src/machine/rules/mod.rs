@@ -1,6 +1,7 @@
 //! Rules that are functions of the state. `decide` and the queries share them.
 
 pub(crate) mod allocation;
+mod baseline;
 pub(crate) mod cleaning;
 mod content;
 mod disks;

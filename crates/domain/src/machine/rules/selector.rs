@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use crate::machine::State;
+use crate::model::baseline::Drift;
 use crate::model::node::Node;
 use crate::model::selector::matching::values_of;
 use crate::model::selector::{Field, NodeKey, Requirement, Selector};
@@ -46,6 +47,7 @@ impl State {
             Field::Shard => &spec.shard,
             Field::Fault => node.fault.map_or("", |it| it.as_str()),
             Field::Health => node.machine.health.map_or("", |it| it.as_str()),
+            Field::Drift => self.drift(node).map_or("", Drift::as_str),
             Field::Maintenance => flag(node.maintenance.is_some()),
             Field::Protected => flag(spec.protected.is_some()),
             Field::Retired => flag(spec.retired.is_some()),

@@ -20,6 +20,7 @@ use crate::model::allocation::{Allocation, Expiry, Membership};
 use crate::model::chassis::ChassisSpec;
 use crate::model::cleaning::CleaningPolicy;
 use crate::model::conductor::{Conductor, PublishTarget};
+use crate::model::firmware_values::FirmwareStore;
 use crate::model::ids::{
     AllocationId, ClusterId, CommandId, ConductorId, NodeId, NodeName, RestorationId, RolloutId,
 };
@@ -93,6 +94,8 @@ pub struct State {
     pub(crate) rollouts: OrdMap<RolloutId, Rollout>,
     pub(crate) forgotten_rollouts: OrdMap<RolloutId, u64>,
     pub(crate) operations: Operations,
+    /// In no share.
+    pub(crate) firmware: FirmwareStore,
     pub(crate) outcomes: Outcomes,
     /// The time of the newest evicted outcome.
     pub(crate) outcomes_forgotten_upto: Option<Timestamp>,
@@ -374,6 +377,7 @@ impl State {
         let rolling = self.rollouts.values();
         let rolling = rolling.flat_map(|it| it.in_flight.iter().map(|node| (*node, it.id)));
         indexes.rolling = rolling.collect();
+        self.templates.ids().collect::<Vec<_>>().into_iter().for_each(|id| self.index_baseline(id));
         self.rebuild_rings();
     }
 }

@@ -15,6 +15,7 @@ use crate::model::allocation::{Allocation, Expiry, Membership};
 use crate::model::chassis::Chassis;
 use crate::model::cleaning::CleaningPolicy;
 use crate::model::conductor::{Conductor, PublishTarget};
+use crate::model::firmware_values::FirmwareStore;
 use crate::model::ids::{
     AllocationId, ChassisId, ClusterId, ConductorId, InspectionRuleId, NodeId, PortId, PortgroupId,
     RolloutId, TemplateId, VolumeConnectorId, VolumeTargetId,
@@ -107,6 +108,8 @@ struct Stored {
     outcomes_forgotten_upto: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Operations::is_empty")]
     operations: Operations,
+    #[serde(default, skip_serializing_if = "FirmwareStore::is_empty")]
+    firmware: FirmwareStore,
 }
 
 impl Serialize for State {
@@ -175,6 +178,7 @@ impl From<State> for Stored {
             rollouts: state.rollouts,
             forgotten_rollouts: state.forgotten_rollouts,
             operations: state.operations,
+            firmware: state.firmware,
             outcomes: state.outcomes,
             outcomes_forgotten_upto: state.outcomes_forgotten_upto,
         }
@@ -235,6 +239,7 @@ impl From<Stored> for State {
             rollouts: stored.rollouts,
             forgotten_rollouts: stored.forgotten_rollouts,
             operations: stored.operations,
+            firmware: stored.firmware,
             outcomes: stored.outcomes,
             outcomes_forgotten_upto: stored.outcomes_forgotten_upto,
             indexes: Indexes::default(),

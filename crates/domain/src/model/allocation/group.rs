@@ -47,6 +47,14 @@ pub struct Placement {
     pub max_per_value: Option<u32>,
 }
 
+impl Placement {
+    /// Whether its selector or one of its keys is this field.
+    pub(crate) fn mentions(&self, field: Field) -> bool {
+        let key = Some(NodeKey::Field(field));
+        self.selector.mentions(field) || self.same == key || self.spread == key
+    }
+}
+
 /// The group of an allocation, and the request that created it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

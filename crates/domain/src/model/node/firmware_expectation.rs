@@ -27,14 +27,16 @@ impl FirmwareExpectation {
     /// word of a longer text, as `2.34` does in `U46 v2.34 (03/11/2025)`.
     #[must_use]
     pub fn is_met_by(&self, reported: &str) -> bool {
-        self.version.as_deref().is_some_and(|version| {
-            let is_same = |text: &str| {
-                text.trim_start_matches(['v', 'V'])
-                    .eq_ignore_ascii_case(version.trim_start_matches(['v', 'V']))
-            };
-            is_same(reported.trim())
-                || (version.contains('.') && reported.split_whitespace().any(is_same))
-        })
+        self.version.as_deref().is_some_and(|version| Self::is_same_version(version, reported))
+    }
+
+    pub(crate) fn is_same_version(version: &str, reported: &str) -> bool {
+        let is_same = |text: &str| {
+            text.trim_start_matches(['v', 'V'])
+                .eq_ignore_ascii_case(version.trim_start_matches(['v', 'V']))
+        };
+        is_same(reported.trim())
+            || (version.contains('.') && reported.split_whitespace().any(is_same))
     }
 }
 

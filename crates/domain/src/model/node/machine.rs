@@ -142,6 +142,15 @@ impl Architecture {
 }
 
 impl Node {
+    /// The machine's vendor and product: from its BMC, else from its inventory. Empty if unknown.
+    #[must_use]
+    pub fn model(&self) -> String {
+        let of_bmc = self.machine.model.iter().map(|it| (&it.vendor, &it.product));
+        let of_agent = self.inventory.iter().map(|it| (&it.system_vendor, &it.system_product));
+        let found = of_bmc.chain(of_agent).find(|it| !it.1.is_empty());
+        found.map(|it| format!("{} {}", it.0, it.1).trim().to_owned()).unwrap_or_default()
+    }
+
     /// The machine's architecture: from `properties.cpu_arch`, else from its inventory, else from
     /// its BMC.
     #[must_use]

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::model::Invalid;
+use crate::model::baseline::Drift;
 use crate::model::ids::{ChassisId, NodeId};
 use crate::model::node::{Fault, MachineHealth, ProvisionState, Trait};
 
@@ -67,6 +68,7 @@ fields! {
     Allocated = "allocated",
     Failed = "failed",
     ObserveOnly = "observe_only",
+    Drift = "drift",
 }
 
 impl Field {
@@ -106,6 +108,7 @@ impl Field {
                 use Fault::{Clean, Power, RescueAbort, Service};
                 one_of(&[Power, Clean, RescueAbort, Service].map(Fault::as_str))
             }
+            Self::Drift => one_of(&Drift::ALL.map(Drift::as_str)),
             _ if self.is_boolean() => one_of(&["true", "false"]),
             _ => Ok(value.to_owned()),
         };

@@ -69,6 +69,7 @@ enum Kind {
     KernelArguments,
     Network(NetworkKind),
     Runbook,
+    RunbookList,
     Runbooks,
     Url,
     Urls,
@@ -164,6 +165,8 @@ settings! {
     RUNBOOK_BY_CLASS<String>: "cleaning.runbook_by_resource_class" = OFF, Kind::Runbooks;
     /// Whether a node needs one of the runbook's traits to be cleaned with it.
     RUNBOOK_TRAITS<bool>: "cleaning.runbook_validate_traits" = "true", Kind::Boolean;
+    /// Runbooks; a node's baseline is the first that suits its traits, or else its cleaning runbook.
+    BASELINES<String>: "firmware.baselines" = OFF, Kind::RunbookList;
     /// The deploy interfaces that nodes may use.
     DEPLOY_INTERFACES<String>: "enabled_deploy_interfaces" = "all", Kind::DeployInterfaces;
     /// The deploy interface of new nodes that name none.
@@ -327,7 +330,8 @@ pub const NEEDING_LEVEL_7: [&str; 10] = [
 ];
 
 /// The settings that services below feature level 8 would ignore.
-pub const NEEDING_LEVEL_8: [&str; 22] = [
+pub const NEEDING_LEVEL_8: [&str; 23] = [
+    BASELINES.name,
     PROJECT_HARDWARE.name,
     RESERVED_SLOTS.name,
     AUTOMATIC_LESSEE.name,
@@ -426,6 +430,9 @@ impl Definition {
                 "kernel parameters, such as ipa-insecure=1".into(),
             ),
             Kind::Runbook => (is_runbook(&value), "the name or id of a runbook".into()),
+            Kind::RunbookList => {
+                (items.iter().all(|it| is_runbook(it)), "a list of runbooks' names or ids".into())
+            }
             Kind::Runbooks => {
                 (are_runbooks(&items), "a list of CLASS:RUNBOOK, with each class once".into())
             }

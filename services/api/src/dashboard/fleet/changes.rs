@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use axum::response::sse::Event;
 use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::selector::Field;
 use bessemer_domain::{Revision, Subject, Tip};
 use futures::stream::{self, Stream, StreamExt, unfold};
 use serde::Deserialize;
@@ -160,6 +161,11 @@ impl Follower {
                     Ok(RecordSubject { subject: Subject::Allocation(id) }) => {
                         let ledger = &self.dashboard.api.ledger;
                         nodes.extend(ledger.look(|state| state.allocation(id)?.outcome.node()));
+                    }
+                    Ok(RecordSubject { subject: Subject::Cluster | Subject::Template(_) })
+                        if self.view.mentions(Field::Drift) =>
+                    {
+                        return Touched::Any;
                     }
                     // Nothing else is on the map.
                     Ok(_) => {}

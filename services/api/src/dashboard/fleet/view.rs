@@ -33,6 +33,11 @@ impl View {
         state.nodes().filter(|node| state.selects(&self.selector, node))
     }
 
+    /// Whether the selector or the grouping depends on the field.
+    pub(super) fn mentions(&self, field: Field) -> bool {
+        self.selector.mentions(field) || self.group == Some(NodeKey::Field(field))
+    }
+
     pub(super) fn warnings(&self, state: &State) -> Vec<String> {
         of_selector(&self.selector, &Vec::from_iter(state.nodes().map(|it| &*it.spec)))
     }

@@ -6,6 +6,7 @@ mod clocks;
 mod config_drives;
 mod events;
 mod examine;
+mod firmware;
 mod isolation;
 mod keys;
 mod observed;
@@ -90,6 +91,7 @@ impl Api {
         } else {
             Vec::new()
         });
+        findings.extend(if sees_all { firmware::findings(&state) } else { Vec::new() });
         findings.extend(config_drives::finding(&state, self.keys.is_some()).filter(|_| sees_all));
         findings.extend([problems, site.findings(), keys::findings(&seen)].concat());
         if !has_quorum {

@@ -179,8 +179,11 @@ impl Watcher {
             for event in events.iter().take_while(|event| event.revision <= tip) {
                 after = event.revision;
                 let subject = record(event)?.subject;
-                // These change a node's conductor, its hold, and what it waits for.
-                affects_all |= matches!(subject, Subject::Cluster | Subject::Conductor(_));
+                // These change a node's conductor, its hold, its drift, and what it waits for.
+                affects_all |= matches!(
+                    subject,
+                    Subject::Cluster | Subject::Conductor(_) | Subject::Template(_)
+                );
                 if let Subject::Node(id) = subject {
                     nodes.insert(id);
                 }

@@ -1,0 +1,183 @@
+//! Baselines: the firmware versions and BIOS settings that a runbook names.
+//!
+//! A machine's drift compares each of those values with the recorded one, for equality only,
+//! because vendors' version strings have no order:
+//!
+//! - `different` if any recorded value differs;
+//! - otherwise `unknown` if any is not recorded, or if the runbook leaves one open or names none;
+//! - otherwise `equal`.
+
+use std::cmp::Reverse;
+use std::fmt;
+
+use serde_json::Value;
+
+use crate::model::firmware_values::{FirmwareItem, FirmwareValues};
+use crate::model::node::{FirmwareExpectation, FirmwareStep, RequestedStep};
+
+/// The result of comparing a machine with a baseline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Drift {
+    /// At least one value differs.
+    Different,
+    /// No value is known to differ, but not all can be compared.
+    Unknown,
+    /// All values are as the baseline names them.
+    Equal,
+}
+
+impl Drift {
+    /// All results.
+    pub const ALL: [Self; 3] = [Self::Equal, Self::Different, Self::Unknown];
+
+    /// The name in selectors, metrics and the API.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Different => "different",
+            Self::Unknown => "unknown",
+            Self::Equal => "equal",
+        }
+    }
+}
+
+/// A value that is not known to be as the baseline names it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Difference {
+    /// The component or setting.
+    pub item: FirmwareItem,
+    /// `None` for an image without a `version`.
+    pub wanted: Option<String>,
+    /// `None` if no value is recorded.
+    pub found: Option<String>,
+}
+
+/// The text of a rollout's failure includes this, so it is stored format.
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = self.item.name();
+        match (&self.wanted, &self.found) {
+            (Some(wanted), Some(found)) => write!(f, "{name} is {found}, not {wanted}"),
+            (Some(wanted), None) => write!(f, "{name} is not reported, and should be {wanted}"),
+            (None, _) => write!(f, "the image for {name} has no `version`"),
+        }
+    }
+}
+
+/// The values that a machine has after a runbook's steps.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct Baseline {
+    /// `Null` stands for an image without a `version`.
+    wanted: Vec<(FirmwareItem, Value)>,
+}
+
+impl Baseline {
+    /// A later step overrides an earlier one. Steps with invalid arguments name nothing.
+    #[must_use]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other steps leave no recorded value")]
+    pub fn of(steps: &[RequestedStep]) -> Self {
+        let mut steps: Vec<_> = steps.iter().collect();
+        steps.sort_by_key(|step| Reverse(step.priority));
+        let mut baseline = Self::default();
+        for step in steps {
+            let Ok(Some(parsed)) = FirmwareStep::read(step) else { continue };
+            match parsed {
+                FirmwareStep::ApplyBiosConfiguration(settings) => {
+                    for (name, value) in settings {
+                        baseline.set(FirmwareItem::Setting(name), value);
+                    }
+                }
+                FirmwareStep::Update(images) => {
+                    for (image, it) in images.into_iter().zip(FirmwareExpectation::all_in(step)) {
+                        baseline.set(FirmwareItem::Component(image.component), it.version.into());
+                    }
+                }
+                FirmwareStep::SetSecureBoot(on) => {
+                    baseline.set(FirmwareItem::SecureBoot, on.into())
+                }
+                FirmwareStep::ResetBios => {
+                    baseline.wanted.retain(|it| !matches!(it.0, FirmwareItem::Setting(_)));
+                }
+                _ => {}
+            }
+        }
+        baseline
+    }
+
+    fn set(&mut self, item: FirmwareItem, value: Value) {
+        self.wanted.retain(|it| !it.0.is(&item));
+        self.wanted.push((item, value));
+    }
+
+    /// Whether the runbook names no version and no setting.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.wanted.is_empty()
+    }
+
+    /// Whether it has a value for this item.
+    #[must_use]
+    pub fn names(&self, item: &FirmwareItem) -> bool {
+        self.wanted.iter().any(|it| it.0.is(item))
+    }
+
+    /// `values` is `None` for a machine whose firmware was never read.
+    #[must_use]
+    pub fn drift(&self, values: Option<FirmwareValues<'_>>) -> Drift {
+        let all = self.wanted.iter().map(|(item, wanted)| compare(item, wanted, values).0);
+        all.min().unwrap_or(Drift::Unknown)
+    }
+
+    /// The values that are different or unknown, in the runbook's order.
+    #[must_use]
+    pub fn differences(&self, values: Option<FirmwareValues<'_>>) -> Vec<Difference> {
+        let difference = |(item, wanted): &(FirmwareItem, Value)| {
+            let (drift, found) = compare(item, wanted, values);
+            (drift != Drift::Equal).then(|| Difference {
+                item: item.clone(),
+                wanted: (!wanted.is_null()).then(|| text(wanted)),
+                found: found.map(text),
+            })
+        };
+        self.wanted.iter().filter_map(difference).collect()
+    }
+}
+
+/// By the same rules with which the steps decide that they have nothing to do.
+fn compare<'a>(
+    item: &FirmwareItem,
+    wanted: &Value,
+    values: Option<FirmwareValues<'a>>,
+) -> (Drift, Option<&'a Value>) {
+    let found = values.and_then(|it| it.get(item));
+    let is_equal = match (item, wanted, found) {
+        (_, Value::Null, _) | (_, _, None) => return (Drift::Unknown, found),
+        (FirmwareItem::Component(_), Value::String(wanted), Some(Value::String(found))) => {
+            FirmwareExpectation::is_same_version(wanted, found)
+        }
+        (_, _, Some(found)) => typed_like(found, wanted) == *found,
+    };
+    (if is_equal { Drift::Equal } else { Drift::Different }, found)
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// A wanted BIOS value in the type of the current one. Ironic's clients send every value as a
+/// string, which BMCs refuse for a number or a boolean.
+#[must_use]
+pub fn typed_like(current: &Value, wanted: &Value) -> Value {
+    let converted = match (current, wanted) {
+        (Value::Bool(_), Value::String(text)) => {
+            text.to_ascii_lowercase().parse::<bool>().ok().map(Value::from)
+        }
+        (Value::Number(_), Value::String(text)) => text.trim().parse().ok().map(Value::Number),
+        (Value::String(_), Value::Number(number)) => Some(number.to_string().into()),
+        _ => None,
+    };
+    converted.unwrap_or_else(|| wanted.clone())
+}

@@ -1,0 +1,58 @@
+//! The fleet's firmware, and readings on request.
+
+use bessemer_domain::model::selector::Selector;
+use bessemer_domain::queries::firmware::{by_model, unusable_baselines};
+use bessemer_domain::queries::mistakes::of_selector;
+use bessemer_domain::{FeatureLevel, Invalid, State};
+use bessemer_proto::{message, v1};
+use bessemer_wire::ApiError;
+use bessemer_wire::firmware::model_to_proto;
+
+use crate::operations::api::{Api, Freshness};
+use crate::operations::caller::Requester;
+
+impl Api {
+    pub(crate) async fn get_fleet_firmware(
+        &self,
+        _requester: &Requester,
+        request: v1::GetFleetFirmwareRequest,
+    ) -> Result<v1::FleetFirmware, ApiError> {
+        fleet_firmware(&self.state(Freshness::Latest).await?, &request)
+    }
+}
+
+fn check_level(state: &State) -> Result<(), Invalid> {
+    if state.feature_level() >= FeatureLevel::TRACKS_FIRMWARE {
+        return Ok(());
+    }
+    let reason = "is too low to track firmware; upgrade all members and conductors";
+    Err(Invalid::new("feature_level", &state.feature_level().to_string(), reason))
+}
+
+pub(crate) fn fleet_firmware(
+    state: &State,
+    request: &v1::GetFleetFirmwareRequest,
+) -> Result<v1::FleetFirmware, ApiError> {
+    check_level(state)?;
+    let selector = match request.selector.trim() {
+        "" => Selector::default(),
+        text => text.parse()?,
+    };
+    let runbook = match request.runbook.as_str() {
+        "" => None,
+        name => Some(state.runbook(name).ok_or_else(|| ApiError::not_found("template", name))?),
+    };
+    if runbook.is_some_and(|it| state.baseline(it).is_none()) {
+        let reason = "names no firmware version and no BIOS setting, so nothing can be compared";
+        return Err(Invalid::new("runbook", &request.runbook, reason).into());
+    }
+    let nodes = state.nodes().filter(|node| state.selects(&selector, node));
+    let models = by_model(state, nodes, runbook, request.all_components);
+    let mut warnings = of_selector(&selector, &Vec::from_iter(state.nodes().map(|it| &*it.spec)));
+    warnings.extend(unusable_baselines(state));
+    Ok(message!(v1::FleetFirmware {
+        models: models.into_iter().map(|(name, it)| model_to_proto(name, it)).collect(),
+        warnings,
+        revision: state.tip().revision.0
+    }))
+}
