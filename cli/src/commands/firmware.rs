@@ -3,11 +3,14 @@
 use bessemer_domain::model::selector::Selector;
 use bessemer_proto::message;
 use bessemer_proto::v1::{
-    DriftGroup, FleetFirmware, GetFleetFirmwareRequest, ModelFirmware,
+    DriftGroup, FleetFirmware, GetFleetFirmwareRequest, ModelFirmware, RefreshFirmwareRequest,
 };
 use bessemer_wire::firmware::differences_in_words;
 use clap::Subcommand;
+use futures::{StreamExt, stream};
+use serde_json::json;
 
+use crate::commands::node::selection::{SelectedNodes, Selection};
 use crate::failure::Failure;
 use crate::output::{Format, Table, escaped, json, print};
 use crate::session::Session;
@@ -15,10 +18,15 @@ use crate::session::Session;
 /// The most nodes that a row names, unless the output is wide.
 const NAMED_MAX: usize = 4;
 
+/// The most BMCs that are read at a time.
+const READINGS_MAX: usize = 32;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum FirmwareCommand {
     /// Show the versions of each model, and what differs from the baselines.
     Status(Status),
+    /// Read versions and BIOS settings from the BMCs now. Reboots nothing.
+    Refresh(Selection),
 }
 
 /// `firmware status`.
@@ -39,6 +47,7 @@ impl FirmwareCommand {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Status(status) => status.run(session).await,
+            Self::Refresh(selection) => refresh(session, &selection).await,
         }
     }
 }
@@ -122,4 +131,53 @@ fn drift(fleet: &FleetFirmware, is_wide: bool) -> Table {
         }
     }
     table
+}
+
+/// Reads every node, also if some cannot be read.
+async fn refresh(session: &Session, selection: &Selection) -> Result<(), Failure> {
+    let selected = selection.resolve(session).await?;
+    let label = |node: &String| match &selected {
+        SelectedNodes::Many(batch) => batch.labels.get(node).unwrap_or(node).clone(),
+        SelectedNodes::One(_) => node.clone(),
+    };
+    let nodes = selected.clone().names();
+    if selection.is_dry_run() {
+        return print(&nodes.iter().map(|it| label(it) + "\n").collect::<String>());
+    }
+    let read = |node: &String| {
+        let label = label(node);
+        let request = message!(RefreshFirmwareRequest { node: node.clone() });
+        async move { (label, session.client.refresh_firmware(request).await) }
+    };
+    let mut readings = stream::iter(&nodes).map(read).buffered(READINGS_MAX);
+    let mut results = Vec::new();
+    let mut failed = 0;
+    while let Some((node, result)) = readings.next().await {
+        let changed = match result {
+            Ok(response) => response.changed,
+            Err(error) if nodes.len() == 1 => return Err(error.into()),
+            Err(error) => {
+                failed += 1;
+                eprintln!("error: {node}: {}", escaped(&error.to_string()));
+                results.push(json!({ "node": node, "error": error.to_string() }));
+                continue;
+            }
+        };
+        match session.format {
+            Format::Json | Format::Yaml => {
+                results.push(json!({ "node": node, "changed": changed }))
+            }
+            Format::Name => print(&format!("{node}\n"))?,
+            Format::Table | Format::Wide => {
+                print(&format!("{node}: {}\n", if changed { "changed" } else { "unchanged" }))?;
+            }
+        }
+    }
+    if session.format.is_data() {
+        session.format.data(&results)?;
+    }
+    match failed {
+        0 => Ok(()),
+        _ => Err(Failure::failed(format!("{failed} of {} nodes were not read", nodes.len()))),
+    }
 }

@@ -16,9 +16,9 @@ use crate::model::inspection::InspectionRuleSpec;
 use crate::model::json::JsonMap;
 use crate::model::network::Vif;
 use crate::model::node::{
-    BootOnce, ConfigDrive, DeploymentSpec, DriveHolder, FieldChange, InstallerStatus, MachineFact,
-    MachineHealth, ManagementChange, ManagementRequest, NodeSpec, PowerState, PowerTarget,
-    RequestedStep, Step, StepReport, SystemIdentity,
+    BootOnce, ConfigDrive, DeploymentSpec, DriveHolder, FieldChange, Firmware, InstallerStatus,
+    MachineFact, MachineHealth, ManagementChange, ManagementRequest, NodeSpec, PowerState,
+    PowerTarget, RequestedStep, Step, StepReport, SystemIdentity,
 };
 use crate::model::observation::Observation;
 use crate::model::order::Terms;
@@ -30,7 +30,7 @@ use crate::model::rollout::{RolloutSpec, RolloutVerb};
 use crate::model::site::SiteCommand;
 use crate::model::template::TemplateSpec;
 use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
-use crate::model::{FeatureLevel, Timestamp};
+use crate::model::{FeatureLevel, Revision, Timestamp};
 
 /// A request to change the state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -588,6 +588,15 @@ pub enum CommandBody {
         /// The allocations. One that was renewed or deployed since then stays.
         allocations: BTreeSet<AllocationId>,
     },
+    /// A conductor read changed firmware from the BMC of a node that it owns.
+    SyncFirmware {
+        node: NodeId,
+        conductor: ConductorId,
+        incarnation: Incarnation,
+        /// The node's record before the reading, which is stale if there is a later one.
+        recorded: Option<Revision>,
+        firmware: Box<Firmware>,
+    },
 }
 
 impl CommandBody {
@@ -648,6 +657,7 @@ impl CommandBody {
             Self::ExpireIdleAgent { .. } => "expire_idle_agent",
             Self::ReportBoot { .. } => "report_boot",
             Self::SyncHealth { .. } => "sync_health",
+            Self::SyncFirmware { .. } => "sync_firmware",
             Self::ResetAgent { .. } => "reset_agent",
             Self::RecordMachine { .. } => "record_machine",
             Self::RecordLookupConflict { .. } => "record_lookup_conflict",

@@ -151,6 +151,7 @@ impl CommandBody {
             Self::HandOverNodes { .. } => return FeatureLevel::LABELS_WRITES,
             Self::ResealConfigDrive { .. } => return FeatureLevel::SEALS_CONFIG_DRIVES,
             Self::CorrectClock {} => return FeatureLevel::CORRECTS_CLOCK,
+            Self::SyncFirmware { .. } => return FeatureLevel::TRACKS_FIRMWARE,
             Self::AllocateNodes { request } if request.placement.mentions(Field::Drift) => {
                 return FeatureLevel::TRACKS_FIRMWARE;
             }

@@ -2,6 +2,7 @@
 
 pub mod admission;
 pub mod clocks;
+pub mod firmware_sync;
 pub mod flapping;
 pub mod lease;
 pub mod outbox;

@@ -4,6 +4,7 @@
 
 mod allocation_groups;
 mod allocations;
+mod baselines;
 mod boot_mode;
 mod chassis;
 mod checkpoints;

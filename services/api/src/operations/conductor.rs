@@ -133,6 +133,7 @@ impl Api {
             | CommandBody::ClaimNode { conductor, .. }
             | CommandBody::SyncPower { conductor, .. }
             | CommandBody::SyncHealth { conductor, .. }
+            | CommandBody::SyncFirmware { conductor, .. }
             | CommandBody::AnnouncePublishing { conductor, .. }
             | CommandBody::AnnounceHttpUrl { conductor, .. }
             | CommandBody::ReportHealth { conductor, .. } => self.check_name(caller, conductor),

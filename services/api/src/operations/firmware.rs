@@ -10,6 +10,9 @@ use bessemer_wire::firmware::model_to_proto;
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
+use crate::operations::lookup::conductor_address;
+use crate::operations::reference::NodeReference;
+use crate::upstream::conductors;
 
 impl Api {
     pub(crate) async fn get_fleet_firmware(
@@ -18,6 +21,17 @@ impl Api {
         request: v1::GetFleetFirmwareRequest,
     ) -> Result<v1::FleetFirmware, ApiError> {
         fleet_firmware(&self.state(Freshness::Latest).await?, &request)
+    }
+
+    pub(crate) async fn refresh_firmware(
+        &self,
+        _requester: &Requester,
+        request: v1::RefreshFirmwareRequest,
+    ) -> Result<v1::RefreshFirmwareResponse, ApiError> {
+        let state = self.state(Freshness::Latest).await?;
+        check_level(&state)?;
+        let node = request.node.parse::<NodeReference>()?.find(&state)?;
+        conductors::read_firmware(&self.transport, &conductor_address(&state, node)?, node).await
     }
 }
 

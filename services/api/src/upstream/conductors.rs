@@ -13,7 +13,7 @@ use bessemer_proto::v1::{
     CallVendorMethodRequest, ConsoleRequest, ConsoleResponse, DescribeVifResponse,
     GetNodeHealthRequest, IdentifyRequest, NodeHealth, NodeProbe, ProbeBmcRequest,
     ProbeBmcResponse, ProbeObservedNodesRequest, ReadLogsRequest, ReadLogsResponse,
-    RelayHeartbeatRequest, RelayInventoryRequest,
+    RefreshFirmwareRequest, RefreshFirmwareResponse, RelayHeartbeatRequest, RelayInventoryRequest,
 };
 use bessemer_runtime::tls::Transport;
 use bessemer_runtime::{chain, deadline};
@@ -125,6 +125,27 @@ pub(crate) async fn health(
     let relay =
         |channel| async move { ConductorBmcServiceClient::new(channel).get_health(request).await };
     call(transport, address, TIMEOUT, relay).await.map_err(|status| unreachable(&status, address))
+}
+
+pub(crate) async fn read_firmware(
+    transport: &Transport,
+    address: &str,
+    node: &Node,
+) -> Result<RefreshFirmwareResponse, ApiError> {
+    let mut request = RefreshFirmwareRequest::default();
+    request.node = node.id.to_string();
+    let relay = |channel| async move {
+        ConductorBmcServiceClient::new(channel)
+            .read_firmware(deadline::request(request, PROBE_TIMEOUT))
+            .await
+    };
+    call(transport, address, PROBE_TIMEOUT, relay).await.map_err(|status| {
+        if status.code() != Code::FailedPrecondition {
+            return unreachable(&status, address);
+        }
+        let reason = format!("cannot be read: {}", status.message());
+        ApiError::from(Invalid::new("node", &node.label(), reason)).because(Reason::Hardware)
+    })
 }
 
 pub(crate) async fn probe_observed_nodes(

@@ -4,6 +4,7 @@ pub(crate) mod boot_source;
 pub(crate) mod consoles;
 pub(crate) mod drivers;
 pub(crate) mod false_off;
+pub(crate) mod firmware_sync;
 pub(crate) mod gate;
 pub(crate) mod identity;
 pub(crate) mod management;

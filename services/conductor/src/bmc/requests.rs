@@ -1,4 +1,4 @@
-//! Serves the members' requests that need no claim: probes, sensors, subscriptions and VIFs.
+//! Serves the members' requests that need no claim: readings, subscriptions and VIFs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use bessemer_proto::v1::{
 };
 use bessemer_proto::v1::{
     DescribeVifRequest, DescribeVifResponse, ProbeObservedNodesRequest, ProbeObservedNodesResponse,
+    RefreshFirmwareRequest, RefreshFirmwareResponse,
 };
 use bessemer_runtime::{chain, deadline};
 use bessemer_wire::{ERROR_DOMAIN, Failure, json};
@@ -21,6 +22,7 @@ use serde_json::Value;
 use tonic::{Code, Request, Response, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
+use super::firmware_sync::FirmwareSync;
 use super::gate::Gate;
 use super::observed::ObservedNodes;
 use super::probe::probe_bmc;
@@ -45,6 +47,7 @@ enum MethodError {
 pub(crate) struct BmcRequests {
     pub(crate) gate: Gate,
     pub(crate) readings: Arc<sensors::Readings>,
+    pub(crate) firmware: Arc<FirmwareSync>,
     pub(crate) networks: Arc<Services>,
     pub(crate) observed: ObservedNodes,
     pub(crate) timeouts: Timeouts,
@@ -98,6 +101,18 @@ impl ConductorBmcService for BmcRequests {
         Ok(Response::new(
             sensors::latest(&self.readings, &self.node(&request.node)?, request.refresh).await,
         ))
+    }
+
+    async fn read_firmware(
+        &self,
+        request: Request<RefreshFirmwareRequest>,
+    ) -> Result<Response<RefreshFirmwareResponse>, Status> {
+        let reading = self.firmware.read(&self.node(&request.get_ref().node)?);
+        let limit = deadline::of_call(request.metadata());
+        let read = in_time(limit, "the BMC", Status::failed_precondition, reading).await?;
+        let mut response = RefreshFirmwareResponse::default();
+        response.changed = read.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        Ok(Response::new(response))
     }
 
     async fn call_vendor_method(

@@ -36,6 +36,7 @@ use self::listeners::{Handlers, Listeners};
 use crate::agent::sessions::Sessions;
 use crate::bmc::consoles::Consoles;
 use crate::bmc::drivers::{HardwareTypes, redfish_timeouts};
+use crate::bmc::firmware_sync::FirmwareSync;
 use crate::bmc::gate::Gate;
 use crate::bmc::observed::ObservedNodes;
 use crate::bmc::power::PowerControl;
@@ -315,6 +316,8 @@ fn assemble(
         config.power_sync,
     ));
     handle.spawn(sensors::run(Arc::clone(&readings)));
+    let firmware = FirmwareSync::new(gate.clone(), Arc::clone(&rejected_logins));
+    handle.spawn(Arc::clone(&firmware).run());
     handle.tasks.spawn(consoles.clone().end_with(handle.stop.clone()));
 
     let sessions = Sessions::new(cluster.clone(), logs.clone());
@@ -383,6 +386,7 @@ fn assemble(
             observed: ObservedNodes::new(gate.clone(), rejected_logins),
             gate,
             readings,
+            firmware,
             networks,
             timeouts: redfish_timeouts(&config.redfish),
         },

@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
+use bessemer_domain::model::baseline::typed_like;
 use bessemer_domain::model::node::{
-    Firmware, FirmwareComponent, FirmwareStep, JsonMap, PowerState, RequestedStep, StepResult,
+    Firmware, FirmwareStep, JsonMap, PowerState, RequestedStep, StepResult,
 };
 use bessemer_hardware::{self as hardware, FirmwareChange, Upkeep};
 use bessemer_wire::redact;
@@ -17,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
 use super::{boot_settings, checkpoint, machine, read_back, universal, update, volumes};
+use crate::bmc::firmware_sync::from_hardware;
 use crate::bmc::gate::Bmc;
 
 /// Timeout for an inspection to read the firmware inventory. Some BMCs take a second for each of a
@@ -141,7 +143,7 @@ async fn apply(
 /// Unchanged settings prove nothing, because they may have been the defaults.
 async fn reset_bios(context: &Context, job: &Job, bmc: &Bmc<'_>) -> Result<(), Failure> {
     let digest = || async {
-        let settings = told(job.retry(|| bmc.firmware()).await?).bios;
+        let settings = from_hardware(job.retry(|| bmc.firmware()).await?).bios;
         Ok::<_, Failure>(vec![hex::encode(Sha256::digest(Value::Object(settings).to_string()))])
     };
     let before = checkpoint::remember(context, job, "before", digest()).await?;
@@ -173,30 +175,6 @@ fn difference(wanted: &JsonMap, found: &JsonMap) -> Option<String> {
     Some(format!("BIOS setting {name} is {now}, not {value}"))
 }
 
-fn told(mut firmware: hardware::Firmware) -> Firmware {
-    redact::bios(&mut firmware.bios);
-    let component = |(name, version)| FirmwareComponent { name, version };
-    Firmware {
-        bios: firmware.bios,
-        secure_boot: firmware.secure_boot,
-        bios_registry: JsonMap::new(),
-        components: firmware.components.into_iter().map(component).collect(),
-    }
-}
-
-/// Ironic's clients send every value as a string, which BMCs refuse for a number or a boolean.
-fn typed_like(current: &Value, wanted: &Value) -> Value {
-    let converted = match (current, wanted) {
-        (Value::Bool(_), Value::String(text)) => {
-            text.to_ascii_lowercase().parse::<bool>().ok().map(Value::from)
-        }
-        (Value::Number(_), Value::String(text)) => text.trim().parse().ok().map(Value::Number),
-        (Value::String(_), Value::Number(number)) => Some(number.to_string().into()),
-        _ => None,
-    };
-    converted.unwrap_or_else(|| wanted.clone())
-}
-
 /// The firmware as it is recorded, with the BIOS registry if the BMC serves one in time.
 async fn recorded(
     context: &Context,
@@ -204,7 +182,7 @@ async fn recorded(
     firmware: hardware::Firmware,
     deadline: Instant,
 ) -> Firmware {
-    let mut firmware = told(firmware);
+    let mut firmware = from_hardware(firmware);
     if !firmware.bios.is_empty() && machine::can_record(context) {
         let registry = timeout_at(deadline, bmc.bios_registry()).await;
         firmware.bios_registry = registry.ok().and_then(Result::ok).unwrap_or_default();

@@ -165,6 +165,8 @@ settings! {
     RUNBOOK_BY_CLASS<String>: "cleaning.runbook_by_resource_class" = OFF, Kind::Runbooks;
     /// Whether a node needs one of the runbook's traits to be cleaned with it.
     RUNBOOK_TRAITS<bool>: "cleaning.runbook_validate_traits" = "true", Kind::Boolean;
+    /// The interval at which conductors read each machine's firmware versions and BIOS settings.
+    FIRMWARE_INTERVAL<u64>: "firmware.read_interval_minutes" = OFF, Kind::Number(1, 525_600);
     /// Runbooks; a node's baseline is the first that suits its traits, or else its cleaning runbook.
     BASELINES<String>: "firmware.baselines" = OFF, Kind::RunbookList;
     /// The deploy interfaces that nodes may use.
@@ -330,7 +332,8 @@ pub const NEEDING_LEVEL_7: [&str; 10] = [
 ];
 
 /// The settings that services below feature level 8 would ignore.
-pub const NEEDING_LEVEL_8: [&str; 23] = [
+pub const NEEDING_LEVEL_8: [&str; 24] = [
+    FIRMWARE_INTERVAL.name,
     BASELINES.name,
     PROJECT_HARDWARE.name,
     RESERVED_SLOTS.name,

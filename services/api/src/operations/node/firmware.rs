@@ -1,4 +1,4 @@
-//! The firmware that a node's BMC last reported. The state holds only the revision of that event.
+//! The firmware that a node's BMC last reported. The event has the whole report.
 
 use bessemer_domain::model::node::{Firmware, Node};
 use bessemer_domain::{Event, Revision, Subject, Timestamp};
@@ -34,13 +34,18 @@ impl Api {
         Ok(None)
     }
 
-    /// The node's last firmware report. `None` if there is none, or if retention has deleted the
-    /// event.
+    /// The node's last firmware report. `None` if there is none. If retention has deleted the
+    /// event, it has the values that the state keeps.
     pub(crate) fn firmware_of(&self, node: &Node) -> Result<Option<FirmwareReport>, ApiError> {
         let Some(revision) = node.firmware else { return Ok(None) };
         let before = Revision(revision.0.saturating_sub(1));
         let stored = match self.ledger.events_after(before, 1) {
-            Err(StoreError::Dropped { .. }) => return Ok(None),
+            Err(StoreError::Dropped { .. }) => {
+                return Ok(self.ledger.look(|state| {
+                    let values = state.firmware_values(node.id)?;
+                    Some(FirmwareReport { firmware: values.to_firmware(), at: values.at, revision })
+                }));
+            }
             stored => stored.map_err(ledger_error::loading)?,
         };
         let record = stored.first().map(filter::record).transpose()?;

@@ -97,6 +97,7 @@ generators! {
     ReportManagement: 1 => reports::late_management_report;
     SyncPower: 12 => reports::sync_power;
     SyncHealth: 2 => reports::sync_health;
+    SyncFirmware: 4 => reports::sync_firmware;
     ReportHealth: 25 => reports::report_health;
     RecordMachine: 20 => reports::record_machine;
     Observe: 25 => reports::observe;

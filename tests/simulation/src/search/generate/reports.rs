@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use bessemer_domain::model::ids::{CommandId, ConductorId, Incarnation, PlanId};
 use bessemer_domain::model::node::{
-    BootChangeCause, BootMode, EarlyBoot, HashAlgorithm, ImageChecksum, InstallerStatus,
+    BootChangeCause, BootMode, EarlyBoot, Firmware, HashAlgorithm, ImageChecksum, InstallerStatus,
     MachineFact, MachineHealth, MachineModel, ManagementRequest, Node, PowerState, SeenBoot,
     StepReport, StepResult, StepStatus,
 };
@@ -131,6 +131,21 @@ pub(super) fn sync_health(run: &mut Run) {
     let (conductor, incarnation) = owner(run, &node);
     let health = run.pick(&[MachineHealth::Ok, MachineHealth::Critical]);
     run.report(CommandBody::SyncHealth { node: node.id, conductor, incarnation, health });
+}
+
+pub(super) fn sync_firmware(run: &mut Run) {
+    let Some(node) = run.node() else { return };
+    let (conductor, incarnation) = owner(run, &node);
+    let mut firmware = Box::<Firmware>::default();
+    firmware.bios.insert("ProcTurboMode".to_owned(), run.pick(&["Enabled", "Disabled"]).into());
+    let recorded = node.firmware.filter(|_| run.chance(90));
+    run.report(CommandBody::SyncFirmware {
+        node: node.id,
+        conductor,
+        incarnation,
+        recorded,
+        firmware,
+    });
 }
 
 pub(super) fn report_health(run: &mut Run) {

@@ -1,0 +1,158 @@
+//! Reads the firmware of this conductor's nodes, on a timer and on request, and records changes.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, UNIX_EPOCH};
+
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{
+    Firmware, FirmwareComponent, HardwareType, JsonMap, Node, ProvisionState,
+};
+use bessemer_domain::model::site::settings::FIRMWARE_INTERVAL;
+use bessemer_domain::process::firmware_sync::is_due;
+use bessemer_domain::{CommandBody, Rejection};
+use bessemer_hardware::{self as hardware, HardwareError};
+use bessemer_runtime::chain;
+use bessemer_wire::redact;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+use super::gate::Gate;
+use super::identity::BmcError;
+use super::rejected_logins::RejectedLogins;
+use crate::cluster::epoch::Epoch;
+
+/// The most readings at a time.
+const CONCURRENCY: usize = 100;
+
+/// Some BMCs take a second for each of a hundred components.
+const READ_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The period at which the timer looks for nodes that are due.
+const TICK: Duration = Duration::from_secs(5);
+
+/// A reading that was not recorded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReadError {
+    #[error("{}", chain(&**.0))]
+    Bmc(Arc<HardwareError>),
+    #[error("{}", chain(.0))]
+    Machine(#[from] BmcError),
+    #[error("the BMC does not identify its machine now; some do only while it is on")]
+    Unidentified,
+    #[error("the BMC reports no versions and no settings")]
+    Empty,
+    #[error("the BMC has not answered within {} s", READ_TIMEOUT.as_secs())]
+    Silent,
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
+}
+
+/// Resolves to whether the firmware has changed.
+type Reading = Shared<BoxFuture<'static, Result<bool, Arc<ReadError>>>>;
+
+pub(crate) struct FirmwareSync {
+    gate: Gate,
+    rejected_logins: Arc<RejectedLogins>,
+    slots: Semaphore,
+    running: Mutex<HashMap<NodeId, Reading>>,
+}
+
+impl FirmwareSync {
+    pub(crate) fn new(gate: Gate, rejected_logins: Arc<RejectedLogins>) -> Arc<Self> {
+        let slots = Semaphore::new(CONCURRENCY);
+        Arc::new(Self { gate, rejected_logins, slots, running: Mutex::default() })
+    }
+
+    /// Starts the readings that are due, if the site has an interval.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let cluster = &self.gate.cluster;
+        let now = || UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let mut end = now();
+        loop {
+            sleep(TICK).await;
+            let seconds = end..now();
+            end = seconds.end;
+            let state = cluster.replica.state();
+            let minutes = state.site().setting(FIRMWARE_INTERVAL).filter(|_| cluster.has_lease());
+            let Some(interval) = minutes.map(Duration::from_mins) else { continue };
+            let own = state.nodes().filter(|it| state.owner(it) == Some(&cluster.own.id));
+            // The BMC is left to a running step.
+            let idle = own.filter(|it| is_verified(it) && it.current_step().is_none());
+            for node in idle.filter(|it| is_due(it.id, interval, &seconds)) {
+                drop(self.read(node));
+            }
+        }
+    }
+
+    /// Starts a reading, or joins the one in progress. It continues if its callers go away.
+    pub(crate) fn read(self: &Arc<Self>, node: &Node) -> Reading {
+        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let start = || {
+            let sync = Arc::clone(self);
+            let node = node.clone();
+            let reading = async move {
+                let slot = sync.slots.acquire().await;
+                let result = timeout(READ_TIMEOUT, sync.record(&node)).await;
+                drop(slot);
+                sync.running.lock().unwrap_or_else(PoisonError::into_inner).remove(&node.id);
+                result.unwrap_or(Err(ReadError::Silent)).map_err(|error| {
+                    tracing::warn!(node.id = %node.id, %error, "cannot read the firmware");
+                    Arc::new(error)
+                })
+            };
+            let reading = reading.boxed().shared();
+            tokio::spawn(reading.clone());
+            reading
+        };
+        running.entry(node.id).or_insert_with(start).clone()
+    }
+
+    async fn record(&self, node: &Node) -> Result<bool, ReadError> {
+        let cluster = &self.gate.cluster;
+        let bmc = self.gate.bmc(node.id, Epoch(node.epoch())).map_err(BmcError::from)?;
+        let read = self.rejected_logins.guard(node, bmc.firmware()).await;
+        let mut firmware = from_hardware(read.map_err(ReadError::Bmc)?);
+        if firmware == Firmware::default() {
+            return Err(ReadError::Empty);
+        }
+        if !cluster.replica.look(|state| state.is_new_firmware(node.id, &firmware)) {
+            return Ok(false);
+        }
+        if !bmc.is_identified().await? {
+            return Err(ReadError::Unidentified);
+        }
+        if !firmware.bios.is_empty() {
+            firmware.bios_registry = bmc.bios_registry().await.unwrap_or_default();
+        }
+        let command = CommandBody::SyncFirmware {
+            node: node.id,
+            conductor: cluster.own.id.clone(),
+            incarnation: cluster.own.incarnation,
+            recorded: node.firmware,
+            firmware: Box::new(firmware),
+        };
+        cluster.propose(command).await?;
+        Ok(true)
+    }
+}
+
+/// Whether the node has a BMC, or simulates one, whose login `manage` has verified.
+fn is_verified(node: &Node) -> bool {
+    (node.spec.is_fake() || node.spec.hardware_type().is_some_and(HardwareType::has_bmc))
+        && ![ProvisionState::Enroll, ProvisionState::Verifying].contains(&node.provision.state)
+}
+
+/// A BMC's report as it is recorded: without passwords, and as yet without the BIOS registry.
+pub(crate) fn from_hardware(mut firmware: hardware::Firmware) -> Firmware {
+    redact::bios(&mut firmware.bios);
+    let component = |(name, version)| FirmwareComponent { name, version };
+    Firmware {
+        bios: firmware.bios,
+        secure_boot: firmware.secure_boot,
+        bios_registry: JsonMap::new(),
+        components: firmware.components.into_iter().map(component).collect(),
+    }
+}
