@@ -18,6 +18,8 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "HandOverNodesRequest",
     "HandOverNodesResponse",
     "HandedOverNode",
+    "KeyLimit",
+    "RolloutNodeRequest",
     "SelectNodesRequest",
     "SelectNodesResponse",
     "SelectedNode",

@@ -125,7 +125,7 @@ enum Command {
     Node(Box<NodeCommand>),
     /// Apply Metal3 or Bessemer manifests.
     Apply(Apply),
-    /// Deploy an image to many nodes in stages.
+    /// Deploy an image to many nodes, or run a runbook on them, in stages.
     #[command(subcommand)]
     Rollout(RolloutCommand),
     /// Compare the fleet's firmware with its baselines.
@@ -386,6 +386,9 @@ mod tests {
         "bessemer rollout apply r1-n[01-40] --image ./a.raw --name weekly --rebuild --max-in-flight 9 --max-failed 5 --max-nodes 40 --wait",
         "bessemer rollout apply n1 --image a --health-url http://{name}:8080/ --health-limit 10m --user-data u --dry-run",
         "bessemer rollout status weekly --wait --timeout 2h",
+        "bessemer rollout apply --select drift=different --runbook A --runbook B --max-per extra.rack=1 --wait-for-release",
+        "bessemer rollout release weekly n1",
+        "bessemer rollout skip weekly n1 --reason busy",
         "bessemer rollout list -o wide",
         "bessemer rollout pause weekly",
         "bessemer rollout resume weekly",
@@ -492,6 +495,9 @@ mod tests {
             "bessemer rollout apply --image a",
             "bessemer rollout plan n1 --image a --health-limit 1m",
             "bessemer rollout plan n1 --image a --health-call-back --health-command web-answers",
+            "bessemer rollout plan n1 --runbook A --image a",
+            "bessemer rollout plan n1 --runbook A --max-per extra.rack",
+            "bessemer rollout plan n1 --runbook A --max-per rack=1",
             "bessemer rollout report weekly n1",
             "bessemer rollout report weekly n1 --healthy --failed disk",
             "bessemer demo --machines 0",

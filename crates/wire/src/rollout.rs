@@ -4,12 +4,13 @@ use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, Verb};
 use bessemer_domain::model::rollout::{
-    HealthCheck, HealthCheckKind, Limits, Rollout, RolloutSpec, Stage, Standing,
+    HealthCheck, HealthCheckKind, KeyLimit, Limits, Rollout, RolloutOptions, RolloutSpec, Stage,
+    Standing,
 };
 use bessemer_domain::queries::rollout;
 use bessemer_domain::{Invalid, State};
-use bessemer_proto::v1;
 use bessemer_proto::v1::health_check::{CallBack, Kind};
+use bessemer_proto::{message, v1};
 
 use crate::text::{DESCRIPTION_CHARACTERS_MAX, SHORT_CHARACTERS_MAX, bounded};
 use crate::{deployment, spec, time};
@@ -22,7 +23,8 @@ const HEALTH_LIMIT_SECONDS_DEFAULT: u32 = 300;
 pub fn to_proto(state: &State, rollout: &Rollout) -> v1::Rollout {
     let Limits { canary, max_in_flight, max_failed_percent } = rollout.spec.limits;
     let check = rollout.spec.health_check.as_ref();
-    v1::Rollout {
+    let deployment = Some(&rollout.spec.deployment).filter(|_| !rollout.spec.runs_runbooks());
+    let mut message = v1::Rollout {
         metadata: Some(v1::Metadata {
             id: rollout.id.to_string(),
             name: rollout.spec.name.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -31,15 +33,37 @@ pub fn to_proto(state: &State, rollout: &Rollout) -> v1::Rollout {
         }),
         spec: Some(v1::RolloutSpec {
             verb: rollout.spec.verb.to_string(),
-            deployment: Some(deployment::shown_spec(&rollout.spec.deployment)),
+            deployment: deployment.map(deployment::shown_spec),
             canary,
             max_in_flight,
             max_failed_percent: Some(max_failed_percent),
             health_check: check.map(health_check_to_proto),
+            ..v1::RolloutSpec::default()
         }),
         status: Some(status(state, rollout)),
         version: rollout.version,
+    };
+    if let Some(turns) = state.rollout_turns(rollout.id) {
+        add_options(&mut message, &turns.schedule.options);
     }
+    message
+}
+
+/// Adds the options to a rollout's spec.
+pub fn add_options(message: &mut v1::Rollout, options: &RolloutOptions) {
+    let limit = |it: &KeyLimit| message!(v1::KeyLimit { key: it.key.to_string(), max: it.max });
+    let spec = message.spec.get_or_insert_default();
+    spec.runbooks = options.runbooks.iter().map(|it| it.name.to_string()).collect();
+    spec.key_limits = options.key_limits.iter().map(limit).collect();
+    spec.wait_for_release = options.waits_for_release;
+}
+
+/// The limits and conditions on a turn's start, beyond `max_in_flight`, for display.
+#[must_use]
+pub fn conditions_in_words(spec: &v1::RolloutSpec) -> Vec<String> {
+    let limit = |it: &v1::KeyLimit| format!("{} for each {}, failed ones included", it.max, it.key);
+    let release = spec.wait_for_release.then(|| "each only after its release".to_owned());
+    spec.key_limits.iter().map(limit).chain(release).collect()
 }
 
 fn health_check_to_proto(check: &HealthCheck) -> v1::HealthCheck {
@@ -97,9 +121,25 @@ fn status(state: &State, rollout: &Rollout) -> v1::RolloutStatus {
 pub fn whole_to_proto(state: &State, rollout: &Rollout) -> v1::Rollout {
     let mut message = to_proto(state, rollout);
     if let Some(status) = &mut message.status {
-        status.nodes = stages(state, rollout).map(|node| node_to_proto(state, node)).collect();
+        status.nodes = stages(state, rollout).map(|it| turn_to_proto(state, rollout, it)).collect();
     }
     message
+}
+
+/// [`node_to_proto`], with the states that only a rollout with options has.
+#[must_use]
+pub fn turn_to_proto(
+    state: &State,
+    rollout: &Rollout,
+    item: (NodeId, Stage, &str),
+) -> v1::RolloutNode {
+    let mut node = node_to_proto(state, item);
+    if state.rollout_turns(rollout.id).is_some_and(|turns| turns.awaits_release(item.0)) {
+        "waiting".clone_into(&mut node.state);
+    } else if item.1 == Stage::Deploying && rollout.spec.runs_runbooks() {
+        "running".clone_into(&mut node.state);
+    }
+    node
 }
 
 /// One item of [`Rollout::stages`] as a message.
@@ -138,22 +178,47 @@ pub fn spec_with_deployment(
     let asked = || {
         let missing = || Invalid::new("deployment", "", "is required");
         let deployment = given.deployment.as_ref().ok_or_else(missing)?;
-        let usual = Limits::default();
         let asked = RolloutSpec {
             name,
             verb: if given.verb.is_empty() { Verb::Deploy } else { given.verb.parse()? },
             deployment: check(deployment)?,
-            limits: Limits {
-                canary: or(given.canary, usual.canary),
-                max_in_flight: or(given.max_in_flight, usual.max_in_flight),
-                max_failed_percent: given.max_failed_percent.unwrap_or(usual.max_failed_percent),
-            },
+            limits: limits_from_proto(given),
             health_check: given.health_check.as_ref().map(health_check_from_proto).transpose()?,
         };
         asked.check()?;
         Ok(asked)
     };
     asked().map_err(|invalid: Invalid| invalid.under("spec"))
+}
+
+/// The spec of a request that has `runbooks`.
+///
+/// # Errors
+/// [`Invalid`] for a field that applies only to deployments, or that is malformed.
+pub fn spec_for_runbooks(request: &v1::CreateRolloutRequest) -> Result<RolloutSpec, Invalid> {
+    let given = request.spec.clone().unwrap_or_default();
+    let conflicts = [
+        ("spec.deployment", given.deployment.is_some()),
+        ("spec.verb", !["", Verb::Service.as_str()].contains(&given.verb.as_str())),
+        ("reset", !request.reset.is_empty()),
+        ("node_network_data", request.node_network_data),
+    ];
+    if let Some((field, _)) = conflicts.into_iter().find(|it| it.1) {
+        return Err(Invalid::new(field, "", "does not apply to a rollout of runbooks; omit it"));
+    }
+    let check = given.health_check.as_ref().map(health_check_from_proto).transpose();
+    let check = check.map_err(|invalid| invalid.under("spec"))?;
+    let name = spec::name_from_proto(&request.name)?;
+    Ok(RolloutSpec::for_runbooks(name, limits_from_proto(&given), check))
+}
+
+fn limits_from_proto(given: &v1::RolloutSpec) -> Limits {
+    let usual = Limits::default();
+    Limits {
+        canary: or(given.canary, usual.canary),
+        max_in_flight: or(given.max_in_flight, usual.max_in_flight),
+        max_failed_percent: given.max_failed_percent.unwrap_or(usual.max_failed_percent),
+    }
 }
 
 fn health_check_from_proto(given: &v1::HealthCheck) -> Result<HealthCheck, Invalid> {
@@ -183,6 +248,17 @@ pub fn failure_from_proto(report: &v1::ReportHealthRequest) -> Result<Option<Str
         (true, false) => Err(Invalid::new("reason", &reason, "cannot be given for a healthy node")),
         (false, true) => Err(Invalid::new("reason", "", "is required unless the node is healthy")),
     }
+}
+
+/// The reason that is recorded for a node that a client skips.
+///
+/// # Errors
+/// [`Invalid`] if `reason` is too long.
+pub fn skip_reason_from_proto(request: &v1::RolloutNodeRequest) -> Result<String, Invalid> {
+    Ok(match bounded("reason", &request.reason, SHORT_CHARACTERS_MAX)?.as_str() {
+        "" => "on request".to_owned(),
+        reason => format!("on request: {reason}"),
+    })
 }
 
 /// 0 selects the default.

@@ -122,6 +122,12 @@ pub fn describe(kind: &str, data: &Value) -> String {
         },
         "node.hold_released" => "released after the restore".to_owned(),
         "rollout.node_skipped" => format!("node {} skipped: {}", text("node"), text("reason")),
+        "rollout.scheduled" => "runbooks and limits recorded".to_owned(),
+        "rollout.node_waiting" => format!("node {} waits for its release", text("node")),
+        "rollout.node_released" => format!("node {} released", text("node")),
+        "rollout.node_dismissed" => {
+            format!("failed node {} no longer counts: {}", text("node"), text("reason"))
+        }
         "node.root_disk_chosen" => format!(
             "root disk: {} {}",
             data["disk"]["name"].as_str().unwrap_or_default(),

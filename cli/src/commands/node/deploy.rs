@@ -326,7 +326,7 @@ impl DeploymentArguments {
     }
 
     /// Whether nothing was given.
-    pub(super) fn is_bare(&self) -> bool {
+    pub(crate) fn is_bare(&self) -> bool {
         self.digest.is_empty()
             && self.image_download_source.is_empty()
             && self.deploy_interface.is_empty()

@@ -1,12 +1,16 @@
 //! `rollout plan` and `rollout apply`.
 
+use std::str::FromStr;
 use std::time::Duration;
 
 use bessemer_client::Error;
+use bessemer_domain::model::selector::NodeKey;
+use bessemer_domain::{FeatureLevel, Invalid};
 use bessemer_proto::message;
 use bessemer_proto::v1::health_check::{CallBack, Kind};
 use bessemer_proto::v1::{
-    CreateRolloutRequest, GetRolloutRequest, HealthCheck, Rollout, RolloutNode, RolloutSpec,
+    CreateRolloutRequest, GetRolloutRequest, HealthCheck, KeyLimit, Rollout, RolloutNode,
+    RolloutSpec,
 };
 
 use super::{follow, label, status, view};
@@ -32,6 +36,11 @@ pub(crate) struct RolloutArguments {
     /// Rebuild deployed nodes. The data on their disks is lost.
     #[arg(long)]
     rebuild: bool,
+    /// Run this runbook, and deploy nothing. Repeatable: each node runs the first that suits its
+    /// traits. Nodes without drift are skipped, and the others are restarted.
+    #[arg(long = "runbook", value_name = "NAME|ID")]
+    #[arg(conflicts_with_all = ["image", "rebuild", "reset", "node_network_data"])]
+    runbooks: Vec<String>,
     /// URL, file, or name or id of a prepared image. A file that the cache cannot read is uploaded
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
     image: Option<String>,
@@ -53,9 +62,16 @@ struct Limits {
     /// rollout.
     #[arg(long, value_name = "N", default_value_t = 1)]
     canary: u32,
-    /// Maximum concurrent deployments. After the canary, concurrency grows as nodes succeed.
+    /// Maximum concurrent nodes. After the canary, concurrency grows as nodes succeed.
     #[arg(long, value_name = "N", default_value_t = 20)]
     max_in_flight: u32,
+    /// Maximum concurrent nodes for each value of a key, as in `extra.rack=1`; repeatable. A failed
+    /// node keeps its place.
+    #[arg(long, value_name = "KEY=N")]
+    max_per: Vec<MaxPer>,
+    /// Let each node wait at its turn until `rollout release` names it, so that it can be drained.
+    #[arg(long)]
+    wait_for_release: bool,
     /// Stop the rollout when more than this percentage of its nodes has failed.
     #[arg(long, value_name = "PERCENT", default_value_t = 10)]
     max_failed: u32,
@@ -73,6 +89,21 @@ struct Limits {
     /// Timeout for a node to become healthy. Default: 5 minutes.
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "health")]
     health_limit: Option<Duration>,
+}
+
+/// `KEY=N`.
+#[derive(Debug, Clone)]
+struct MaxPer(KeyLimit);
+
+impl FromStr for MaxPer {
+    type Err = Invalid;
+
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        let malformed = || Invalid::new("limit", text, "must be KEY=N, as in `extra.rack=1`");
+        let (key, max) = text.split_once('=').ok_or_else(malformed)?;
+        let max = max.trim().parse().map_err(|_| malformed())?;
+        Ok(Self(message!(KeyLimit { key: key.trim().parse::<NodeKey>()?.to_string(), max })))
+    }
 }
 
 impl Limits {
@@ -102,9 +133,38 @@ pub(crate) struct Apply {
 }
 
 impl RolloutArguments {
+    const fn verb(&self) -> &'static str {
+        match (self.runbooks.is_empty(), self.rebuild) {
+            (false, _) => "service",
+            (true, true) => "rebuild",
+            (true, false) => "deploy",
+        }
+    }
+
+    /// Fails if an option would be ignored.
+    async fn check(&self, session: &Session) -> Result<(), Failure> {
+        if !self.runbooks.is_empty() && !self.details.is_bare() {
+            return Err(Failure::refused("the options of a deployment do not apply to --runbook"));
+        }
+        let options = [
+            ("--runbook", !self.runbooks.is_empty()),
+            ("--max-per", !self.limits.max_per.is_empty()),
+            ("--wait-for-release", self.limits.wait_for_release),
+        ];
+        let level = FeatureLevel::SCHEDULES_ROLLOUTS;
+        if let Some((option, _)) = options.into_iter().find(|it| it.1)
+            && older_members::has_level(&session.client, level).await? == Some(false)
+        {
+            let message = format!("{option} needs all members and conductors upgraded");
+            return Err(Failure::refused(message));
+        }
+        Ok(())
+    }
+
     /// The request, without a command id.
     pub(super) async fn request(&self, session: &Session) -> Result<CreateRolloutRequest, Failure> {
-        let verb = if self.rebuild { "rebuild" } else { "deploy" };
+        self.check(session).await?;
+        let verb = self.verb();
         let (nodes, skip_allocated) = match self.selection.matches(session, verb).await? {
             // The rollout gets all nodes, so that it records those that it skips.
             Some(found)
@@ -117,7 +177,10 @@ impl RolloutArguments {
             }
             _ => (self.selection.resolve_for(session, verb).await?.names(), false),
         };
-        let deployment = self.details.spec(session, self.image.as_deref()).await?;
+        let deployment = match self.runbooks.is_empty() {
+            true => Some(self.details.spec(session, self.image.as_deref()).await?),
+            false => None,
+        };
         let limits = &self.limits;
         Ok(CreateRolloutRequest {
             name: self.name.clone(),
@@ -127,11 +190,14 @@ impl RolloutArguments {
             nodes,
             spec: Some(RolloutSpec {
                 verb: verb.to_owned(),
-                deployment: Some(deployment),
+                deployment,
                 canary: limits.canary,
                 max_in_flight: limits.max_in_flight,
                 max_failed_percent: Some(limits.max_failed),
                 health_check: limits.health_check(),
+                runbooks: self.runbooks.clone(),
+                key_limits: limits.max_per.iter().map(|it| it.0.clone()).collect(),
+                wait_for_release: limits.wait_for_release,
             }),
             ..CreateRolloutRequest::default()
         })
@@ -176,7 +242,7 @@ impl RolloutArguments {
         let names: Vec<_> = pending(plan)
             .map(|it| if it.name.is_empty() { &*it.node_id } else { &it.name })
             .collect();
-        confirm::action(if self.rebuild { "rebuild" } else { "deploy" }, &names)?;
+        confirm::action(self.verb(), &names)?;
         if read().await != shown {
             let message = "a node or the image has changed since the preview; nothing was done";
             return Err(confirm::outdated(message));

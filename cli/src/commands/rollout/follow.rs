@@ -80,7 +80,8 @@ fn timed_out(rollout: &Rollout, status: &RolloutStatus, timeout: Duration) -> Fa
 
 /// Reads the in-flight nodes that are displayed. A failed read is retried at the next poll.
 async fn at_work(session: &Session, status: &RolloutStatus) -> Vec<Node> {
-    let is_at_work = |node: &&RolloutNode| ["deploying", "checking"].contains(&node.state.as_str());
+    let is_at_work =
+        |node: &&RolloutNode| ["deploying", "running", "checking"].contains(&node.state.as_str());
     let nodes = status.nodes.iter().filter(is_at_work).take(DRAWN_MAX).map(|node| {
         let request = GetNodeRequest { node: node.node_id.clone(), ..GetNodeRequest::default() };
         session.client.get_node(request)
@@ -91,8 +92,12 @@ async fn at_work(session: &Session, status: &RolloutStatus) -> Vec<Node> {
 fn counts(status: &RolloutStatus) -> String {
     let RolloutStatus { succeeded_count, failed_count, in_flight_count, pending_count, .. } =
         status;
+    let waiting = match status.nodes.iter().filter(|it| it.state == "waiting").count() {
+        0 => String::new(),
+        count => format!(" ({count} waiting for `rollout release`)"),
+    };
     format!(
-        "{succeeded_count} done, {failed_count} failed, {in_flight_count} in flight, {pending_count} to come"
+        "{succeeded_count} done, {failed_count} failed, {in_flight_count} in flight, {pending_count} to come{waiting}"
     )
 }
 

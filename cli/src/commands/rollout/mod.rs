@@ -1,12 +1,13 @@
-//! `bessemer rollout`: deploys to many nodes in stages, canaries first.
+//! `bessemer rollout`: deploys to many nodes, or runs a runbook on them, canaries first.
 
 mod begin;
 mod follow;
 mod view;
 
+use bessemer_proto::message;
 use bessemer_proto::v1::{
-    GetRolloutRequest, ListRolloutsRequest, ReportHealthRequest, Rollout, RolloutStatus,
-    SteerRolloutRequest,
+    GetRolloutRequest, ListRolloutsRequest, ReportHealthRequest, Rollout, RolloutNodeRequest,
+    RolloutStatus, SteerRolloutRequest,
 };
 use clap::Subcommand;
 
@@ -25,14 +26,46 @@ pub(crate) enum RolloutCommand {
     Status(Status),
     /// List running and recently ended rollouts.
     List,
-    /// Pause a rollout; deployments in progress finish.
+    /// Pause a rollout; nodes in progress finish.
     Pause(ControlArguments),
     /// Resume a paused or stopped rollout.
     Resume(ControlArguments),
-    /// Abort a rollout; deployments in progress finish.
+    /// Abort a rollout; nodes in progress finish.
     Abort(ControlArguments),
     /// Report a node's health to a rollout started with `--health-call-back`.
     Report(Report),
+    /// Let a node's turn start, in a rollout started with `--wait-for-release`.
+    Release(Turn),
+    /// Leave a node out of a rollout, or free the place that a failed node has in `--max-per`.
+    Skip(Skip),
+}
+
+/// `rollout release`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Turn {
+    /// Name or id of the rollout
+    rollout: String,
+    /// Name or id of the node
+    node: String,
+    #[command(flatten)]
+    mutation: Mutation,
+}
+
+/// `rollout skip`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Skip {
+    #[command(flatten)]
+    turn: Turn,
+    /// The reason, for the rollout's record.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    reason: String,
+}
+
+impl Turn {
+    fn request(self, reason: String) -> RolloutNodeRequest {
+        let command_id = self.mutation.command_id();
+        message!(RolloutNodeRequest { command_id, rollout: self.rollout, node: self.node, reason })
+    }
 }
 
 /// `rollout status`.
@@ -109,6 +142,14 @@ impl RolloutCommand {
             }
             Self::Report(report) => {
                 let node = client.report_health(report.request()).await?;
+                return session.format.show(&node, &view::NODES);
+            }
+            Self::Release(turn) => {
+                let node = client.release_rollout_node(turn.request(String::new())).await?;
+                return session.format.show(&node, &view::NODES);
+            }
+            Self::Skip(Skip { turn, reason }) => {
+                let node = client.skip_rollout_node(turn.request(reason)).await?;
                 return session.format.show(&node, &view::NODES);
             }
             Self::Pause(steer) => client.pause_rollout(steer.request()).await?,

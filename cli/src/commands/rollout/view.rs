@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use bessemer_proto::v1::{Rollout, RolloutNode, RolloutSpec};
-use bessemer_wire::rollout::health_check_in_words;
+use bessemer_wire::rollout::{conditions_in_words, health_check_in_words};
 
 use super::{label, status};
 use crate::failure::Failure;
@@ -83,7 +83,10 @@ fn total(rollout: &Rollout) -> u32 {
 
 /// A summary such as `deploy debian-12.qcow2`.
 fn what(rollout: &Rollout) -> String {
-    let RolloutSpec { verb, deployment, .. } = spec(rollout);
+    let RolloutSpec { verb, deployment, runbooks, .. } = spec(rollout);
+    if !runbooks.is_empty() {
+        return format!("run {}", runbooks.join(", "));
+    }
     let deployment = deployment.unwrap_or_default();
     let source = deployment.image.map(|image| image.source).unwrap_or(deployment.boot_iso);
     let file = crate::commands::image::file_name(&source);
@@ -129,19 +132,29 @@ pub(super) fn show_plan(format: Format, plan: &Rollout) -> Result<(), Failure> {
 
 fn plan_fields(plan: &Rollout) -> Vec<(&'static str, String)> {
     let (status, spec) = (status(plan), spec(plan));
-    let RolloutSpec { canary, max_in_flight, max_failed_percent, health_check, .. } = spec;
+    let conditions = conditions_in_words(&spec);
+    let RolloutSpec { canary, max_in_flight, max_failed_percent, health_check, runbooks, .. } =
+        spec;
     let percent = max_failed_percent.unwrap_or_default();
     let total = status.pending_count;
     let health = health_check.as_ref().map(health_check_in_words);
+    let each = if runbooks.is_empty() { "" } else { " of each model" };
+    let pace =
+        format!("{canary}{each} first; then one more than have succeeded, up to {max_in_flight}");
+    let done = match (health, runbooks.is_empty()) {
+        (health, true) => health.unwrap_or_else(|| "`active`".to_owned()),
+        (None, false) => "its steps have succeeded, and its versions are read back".to_owned(),
+        (Some(health), false) => format!("its versions are read back; if deployed, {health}"),
+    };
     vec![
         ("Plan", what(plan)),
         ("Machines", format!("{total} take part, {} are not touched", status.skipped_count)),
+        ("At once", [vec![pace], conditions].concat().join("\n")),
+        ("Done when", done),
         (
-            "At once",
-            format!("{canary} first; then one more than have succeeded, up to {max_in_flight}"),
+            "Stops when",
+            format!("one of the first {canary}{each} fails, or more than {percent} % of all"),
         ),
-        ("Done when", health.unwrap_or_else(|| "`active`".to_owned())),
-        ("Stops when", format!("one of the first {canary} fails, or more than {percent} % of all")),
         ("At worst", format!("{} machines fail before it has stopped", status.failed_max)),
     ]
 }
@@ -170,7 +183,7 @@ mod tests {
                 canary: 1,
                 max_in_flight: 20,
                 max_failed_percent: Some(10),
-                health_check: None,
+                ..RolloutSpec::default()
             }),
             status: Some(RolloutStatus {
                 pending_count: 187,

@@ -597,6 +597,10 @@ pub enum CommandBody {
         recorded: Option<Revision>,
         firmware: Box<Firmware>,
     },
+    /// Allows a node's turn to start, now or when it comes.
+    ReleaseTurn { rollout: RolloutId, node: NodeId },
+    /// Takes a pending node out of a rollout, or a failed one out of its limits.
+    SkipTurn { rollout: RolloutId, node: NodeId, reason: String },
 }
 
 impl CommandBody {
@@ -641,6 +645,8 @@ impl CommandBody {
             Self::SteerRollout { .. } => "steer_rollout",
             Self::ReportHealth { .. } => "report_health",
             Self::CallBack { .. } => "call_back",
+            Self::ReleaseTurn { .. } => "release_turn",
+            Self::SkipTurn { .. } => "skip_turn",
             Self::RegisterConductor { .. } => "register_conductor",
             Self::UnregisterConductor { .. } => "unregister_conductor",
             Self::ExpireConductor { .. } => "expire_conductor",

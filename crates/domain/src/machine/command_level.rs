@@ -122,6 +122,8 @@ impl CommandBody {
                     || terms.automatic_lessee.is_some();
                 let own = if is_of_tenures {
                     FeatureLevel::LABELS_WRITES
+                } else if terms.rollout.is_some() {
+                    FeatureLevel::SCHEDULES_ROLLOUTS
                 } else if terms.node_network_data {
                     FeatureLevel::COPIES_NETWORK_DATA
                 } else if terms.preview_details.is_some() {
@@ -151,6 +153,9 @@ impl CommandBody {
             Self::HandOverNodes { .. } => return FeatureLevel::LABELS_WRITES,
             Self::ResealConfigDrive { .. } => return FeatureLevel::SEALS_CONFIG_DRIVES,
             Self::CorrectClock {} => return FeatureLevel::CORRECTS_CLOCK,
+            Self::ReleaseTurn { .. } | Self::SkipTurn { .. } => {
+                return FeatureLevel::SCHEDULES_ROLLOUTS;
+            }
             Self::SyncFirmware { .. } => return FeatureLevel::TRACKS_FIRMWARE,
             Self::AllocateNodes { request } if request.placement.mentions(Field::Drift) => {
                 return FeatureLevel::TRACKS_FIRMWARE;

@@ -124,6 +124,12 @@ impl Baseline {
         self.wanted.iter().any(|it| it.0.is(item))
     }
 
+    /// Whether every image has a `version`.
+    #[must_use]
+    pub fn has_all_versions(&self) -> bool {
+        self.wanted.iter().all(|it| !it.1.is_null())
+    }
+
     /// `values` is `None` for a machine whose firmware was never read.
     #[must_use]
     pub fn drift(&self, values: Option<FirmwareValues<'_>>) -> Drift {

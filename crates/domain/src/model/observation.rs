@@ -95,6 +95,9 @@ impl Observation {
     }
 }
 
+/// The start of the note of a step that could not read its result back. The text is stored format.
+pub const NOT_VERIFIED: &str = "not verified: ";
+
 /// The note of a step that has verified an update. The text is stored format.
 #[must_use]
 pub fn updated_note(component: &str, version: &str) -> String {

@@ -18,6 +18,9 @@ impl Checkpoint {
     /// level 7, the system counts as intact until then.
     pub const CHANGES_VOLUMES: &'static str = "changes_volumes";
 
+    /// The checkpoint with which a step starts or restarts the machine.
+    pub const RESTART: &'static str = "restart";
+
     /// A checkpoint with this name and these values.
     #[must_use]
     pub fn new(name: &str, values: Vec<String>) -> Self {

@@ -5,6 +5,7 @@ use uuid::Uuid;
 
 use super::disks::{self, Destination};
 use super::readiness::image::check_size;
+use crate::machine::decide::rollout::runbook::{self, Runbooks};
 use crate::machine::decide::{decide, level_6_preview, network, rollout};
 use crate::machine::rules::expectation::{self, plans_of};
 use crate::machine::rules::previewed_work::digest as hash;
@@ -15,7 +16,7 @@ use crate::model::node::{
     Step,
 };
 use crate::model::order::{Expectation, ExpectedOccupant, Part, Terms};
-use crate::model::rollout::RolloutSpec;
+use crate::model::rollout::{RolloutOptions, RolloutSpec};
 use crate::model::survey::{
     DiskPlan, DiskRules, Fate, Location, PreviewedDisks, Relocation, Shortfall, Source, Survey,
     Work, plan,
@@ -89,9 +90,32 @@ pub fn preview_turn(
     node: NodeId,
 ) -> Result<Preview, Refused> {
     let origin = (PlanId::new(Uuid::nil()), RolloutId::new(Uuid::nil()));
+    if let Some(options) = terms.rollout.as_deref().filter(|_| spec.runs_runbooks()) {
+        return preview_runbook(state, origin, options, node);
+    }
     let mut events = rollout::turn(state, origin, spec, terms, node)?;
     network::complete_plans(state, &mut events);
     of_events(state, &events, !terms.keeps(Part::RootDisk))
+}
+
+fn preview_runbook(
+    state: &State,
+    origin: (PlanId, RolloutId),
+    options: &RolloutOptions,
+    id: NodeId,
+) -> Result<Preview, Refused> {
+    let missing = || Rejection::NotFound { kind: "node".to_owned(), reference: id.to_string() };
+    let node = state.node(id).ok_or_else(missing)?;
+    let skipped = |reason| Invalid::new("node", &node.label(), format!("is skipped: {reason}"));
+    options.check()?;
+    let runbooks = Runbooks::new(options);
+    let (runbook, baseline) = runbooks.of(node).map_err(skipped)?;
+    let mut events = runbook::order(state, origin, node, runbook, baseline).map_err(skipped)?;
+    network::complete_plans(state, &mut events);
+    let mut preview = of_events(state, &events, false)?;
+    let differences = baseline.differences(state.firmware_values(id));
+    preview.notes.extend(differences.iter().map(ToString::to_string));
+    Ok(preview)
 }
 
 fn of_events(

@@ -2,7 +2,7 @@
 //! conductor that takes over a node continues its check with the same deadline.
 
 use crate::machine::State;
-use crate::machine::rules::rollout::{DueCheck, due_check};
+use crate::machine::rules::rollout::{DueCheck, due_check, label_of};
 use crate::model::ids::{ConductorId, NodeId};
 use crate::model::rollout::{Rollout, Standing};
 use crate::queries::effects::{self, WaitingOn};
@@ -22,12 +22,23 @@ pub fn due_checks<'a>(
     )
 }
 
+fn releases(state: &State, rollout: &Rollout) -> Option<String> {
+    let turns = state.rollout_turns(rollout.id)?;
+    let mut waiting = turns.waiting.iter().filter(|it| turns.awaits_release(**it));
+    let first = label_of(state, *waiting.next()?);
+    Some(match waiting.count() {
+        0 => format!("`rollout release` of node {first}"),
+        others => format!("`rollout release` of node {first}, and {others} others"),
+    })
+}
+
 /// The event that the rollout waits for; `None` once it has ended.
 #[must_use]
 pub fn waiting_on(state: &State, rollout: &Rollout) -> Option<WaitingOn> {
     let Some(node) = rollout.in_flight.iter().find_map(|id| state.node(*id)) else {
         let what = if rollout.standing == Standing::Running {
-            "the release of its nodes after a restore".to_owned()
+            releases(state, rollout)
+                .unwrap_or_else(|| "the release of its nodes after a restore".to_owned())
         } else {
             format!("somebody to resume or abort it: it is {}", rollout.standing.as_str())
         };

@@ -41,7 +41,8 @@ use crate::world::{
 /// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
 
-pub(crate) const SCENARIOS: [Scenario; 49] = [
+pub(crate) const SCENARIOS: [Scenario; 50] = [
+    ("runbook_rollout", crate::runbook_rollouts::scenario),
     ("bmc_facts", crate::boot_mode::scenario),
     ("config_drives", crate::orders::config_drives::scenario),
     ("ended_allocations", crate::shares::ended_allocations),

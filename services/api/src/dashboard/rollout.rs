@@ -134,9 +134,13 @@ fn label(rollout: &v1::Rollout) -> String {
     if name.is_empty() { id } else { name }
 }
 
-/// Describes the rollout's deployment.
+/// Describes the rollout's deployment or runbooks.
 fn what(rollout: &v1::Rollout) -> String {
-    let v1::RolloutSpec { verb, deployment, .. } = rollout.spec.clone().unwrap_or_default();
+    let v1::RolloutSpec { verb, deployment, runbooks, .. } =
+        rollout.spec.clone().unwrap_or_default();
+    if !runbooks.is_empty() {
+        return format!("run {}", runbooks.join(", "));
+    }
     let deployment = deployment.unwrap_or_default();
     let image = deployment.image.map(|image| image.source);
     format!("{verb} {}", image.unwrap_or(deployment.deploy_interface))
@@ -252,7 +256,10 @@ fn summary(rollout: &v1::Rollout, status: &v1::RolloutStatus) -> Markup {
                 ("Succeeded", html! { (status.succeeded_count) }),
                 ("Failed", html! { (status.failed_count) ", at most " (status.failed_max) }),
                 ("Not touched", html! { (status.skipped_count) }),
-                ("At once", html! { (spec.canary) " first, then up to " (spec.max_in_flight) }),
+                ("At once", html! {
+                    (spec.canary) @if !spec.runbooks.is_empty() { " of each model" } " first, then up to " (spec.max_in_flight)
+                    @for condition in rollout::conditions_in_words(&spec) { "; " (condition) }
+                }),
                 ("Stops", html! { "after more than " (percent) " % have failed" }),
                 ("Health check", text(&check.unwrap_or_default())),
             ]))
@@ -262,7 +269,16 @@ fn summary(rollout: &v1::Rollout, status: &v1::RolloutStatus) -> Markup {
 
 fn nodes(status: &v1::RolloutStatus) -> Markup {
     // Failures first, because they need attention.
-    let order = ["failed", "deploying", "checking", "skipped", "pending", "succeeded"];
+    let order = [
+        "failed",
+        "waiting",
+        "deploying",
+        "running",
+        "checking",
+        "skipped",
+        "pending",
+        "succeeded",
+    ];
     let mut nodes: Vec<_> = status.nodes.iter().collect();
     nodes.sort_by_key(|node| order.iter().position(|state| *state == node.state));
     html! {
@@ -283,7 +299,7 @@ fn nodes(status: &v1::RolloutStatus) -> Markup {
 
 fn node_chip(state: &str) -> Markup {
     let class = match state {
-        "deploying" | "checking" => "chip busy",
+        "deploying" | "running" | "checking" => "chip busy",
         "failed" => "chip failed",
         "succeeded" => "chip active",
         _ => "chip",

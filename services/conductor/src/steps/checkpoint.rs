@@ -14,7 +14,7 @@ use super::job::{AttemptError, Failure, Job};
 use crate::bmc::gate::Bmc;
 
 /// If the machine is on after this checkpoint, this step has started it.
-pub(super) const RESTART: &str = "restart";
+pub(super) const RESTART: &str = Checkpoint::RESTART;
 
 /// How long a BMC may report a machine as off after it was powered on.
 const BMC_LAG: Duration = Duration::from_secs(5);

@@ -55,7 +55,10 @@ pub(super) async fn run(
             if clear_jobs {
                 maintain(Upkeep::ClearJobs).await?;
             }
-            return Ok(StepResult::Done);
+            // Some BMCs show the version of an update only after their restart.
+            if !restart || !follows_update(context, job)? {
+                return Ok(StepResult::Done);
+            }
         }
         Some(FirmwareStep::SetSecureBoot(enabled)) => {
             change(context, job, &bmc, FirmwareChange::SecureBoot(enabled)).await?;
@@ -72,6 +75,12 @@ pub(super) async fn run(
     let on = job.retry(async || bmc.is_on().await).await?;
     let power = if on { PowerState::On } else { PowerState::Off };
     Ok(StepResult::Firmware { firmware, power })
+}
+
+fn follows_update(context: &Context, job: &Job) -> Result<bool, Failure> {
+    let node = node_of(context, job)?;
+    let mut earlier = node.plan.iter().flat_map(|plan| &plan.steps).take(job.index);
+    Ok(earlier.any(|it| it.step.interface() == "firmware"))
 }
 
 /// The firmware to record in an inspection. `None` if the BMC reports none, which does not fail the

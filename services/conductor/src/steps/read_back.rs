@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::observation::{NOT_VERIFIED, Observation};
 use bessemer_image::permit::masked;
 use tokio::time::Instant;
 
@@ -62,5 +62,5 @@ pub(super) async fn note(context: &Context, job: &Job, note: String) -> Result<(
 }
 
 pub(super) async fn not_verified(context: &Context, job: &Job, cause: &str) -> Result<(), Failure> {
-    note(context, job, format!("not verified: {cause}")).await
+    note(context, job, format!("{NOT_VERIFIED}{cause}")).await
 }

@@ -7,7 +7,7 @@ use bessemer_domain::Reason;
 use bessemer_domain::model::node::{
     FirmwareExpectation, FirmwareImage, FirmwareStep, RequestedStep,
 };
-use bessemer_domain::model::observation::updated_note;
+use bessemer_domain::model::observation::{NOT_VERIFIED, updated_note};
 use bessemer_hardware::{Firmware, FirmwareFile, StagedTask, Update};
 use bessemer_image::permit::masked;
 
@@ -194,7 +194,7 @@ async fn verify(
         }
         if may_be_any && let Some(changed) = changed(inventory, &bmc.firmware().await?) {
             return Ok(Ok(format!(
-                "not verified: {name} shows no new version; changed: {changed}"
+                "{NOT_VERIFIED}{name} shows no new version; changed: {changed}"
             )));
         }
         Ok(Err(match &expected.version {

@@ -150,6 +150,8 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         Body::CallBack { rollout, node, failure } => {
             rollout::call_back(state, *rollout, *node, failure)
         }
+        Body::ReleaseTurn { rollout, node } => rollout::release(state, *rollout, *node),
+        Body::SkipTurn { rollout, node, reason } => rollout::skip(state, *rollout, *node, reason),
         Body::RegisterConductor { conductor, registration } => {
             Ok(conductor::register(state, conductor, registration))
         }

@@ -254,6 +254,7 @@ impl CurrentStep<'_> {
                 events.extend(self.done(state));
                 events
             }
+            PlanKind::ManualClean if self.returns_to_available() => self.done(state),
             PlanKind::ManualClean => moved(state, Trigger::Manage).into_iter().collect(),
             PlanKind::Undeploy => {
                 let mut events = vec![Event::DeploymentCleared {}];
@@ -268,6 +269,12 @@ impl CurrentStep<'_> {
                 events
             }
         }
+    }
+
+    /// Whether a rollout has started this manual cleaning on an `available` node.
+    fn returns_to_available(&self) -> bool {
+        self.site.feature_level >= FeatureLevel::SCHEDULES_ROLLOUTS
+            && self.node.provision.target == Some(ProvisionState::Available)
     }
 
     /// A retired node does not become `available` after cleaning.
@@ -340,7 +347,7 @@ impl CurrentStep<'_> {
         let mut event = moved(self.node.provision.state, trigger)?;
         // The state alone does not determine a cleaning's target.
         if let Event::ProvisionStateChanged { target: Some(target), .. } = &mut event {
-            if self.plan.kind == PlanKind::ManualClean {
+            if self.plan.kind == PlanKind::ManualClean && !self.returns_to_available() {
                 *target = ProvisionState::Manageable;
             } else if self.node.pending_deployment().is_some() {
                 *target = ProvisionState::Active;

@@ -62,11 +62,11 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
     let starts_anew = events.iter().any(|(_, event)| matches!(event, Event::DeploymentCleared {}));
     for (subject, event) in &mut events {
         added.extend(resolved_for_rollout(state, subject, event));
-        if matches!(event, Event::RolloutCreated { .. }) && *terms != Terms::default() {
-            added.push((
-                subject.clone(),
-                Event::RolloutTermsRecorded { terms: Box::new(terms.clone()) },
-            ));
+        if matches!(event, Event::RolloutCreated { .. }) {
+            let terms = Box::new(Terms { rollout: None, ..terms.clone() });
+            if *terms != Terms::default() {
+                added.push((subject.clone(), Event::RolloutTermsRecorded { terms }));
+            }
         }
         if let Subject::Node(id) = *subject
             && let Event::DeploymentRequested { deployment }

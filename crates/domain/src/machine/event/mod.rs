@@ -31,7 +31,7 @@ use crate::model::order::Terms;
 use crate::model::port::PortSpec;
 use crate::model::portgroup::PortgroupSpec;
 use crate::model::progress::Checkpoint;
-use crate::model::rollout::{RolloutPlan, RolloutSpec, Standing};
+use crate::model::rollout::{RolloutPlan, RolloutSpec, Schedule, Standing};
 use crate::model::site::SiteChange;
 use crate::model::template::TemplateSpec;
 use crate::model::tenure::{Item, Tenure, Transfer};
@@ -485,13 +485,13 @@ pub enum Event {
         /// The selected and the skipped nodes.
         plan: Box<RolloutPlan>,
     },
-    /// A rollout started to deploy a node.
+    /// A rollout started a node's deployment or runbook.
     #[serde(rename = "rollout.node_begun")]
     RolloutNodeBegun {
         /// The node.
         node: NodeId,
     },
-    /// A rollout's deployment of a node succeeded or failed.
+    /// A node's turn in a rollout succeeded or failed.
     #[serde(rename = "rollout.node_ended")]
     RolloutNodeEnded {
         /// The node.
@@ -592,12 +592,12 @@ pub enum Event {
         /// Whether its pending work continues. Otherwise that is cancelled.
         resume: bool,
     },
-    /// A rollout skipped a node whose tenant or use changed before its deployment began.
+    /// A rollout skipped a node: it changed before its turn, needed nothing, or a client asked.
     #[serde(rename = "rollout.node_skipped")]
     RolloutNodeSkipped {
         /// The node.
         node: NodeId,
-        /// What changed.
+        /// The cause.
         reason: String,
     },
     /// The deployment writes to this disk and to no other.
@@ -842,5 +842,31 @@ pub enum Event {
     BootSeen {
         /// The two modes.
         boot: crate::model::node::SeenBoot,
+    },
+    /// The runbooks, the limits for keys and the groups of a new rollout were recorded.
+    #[serde(rename = "rollout.scheduled")]
+    RolloutScheduled {
+        /// The options, and the group of each node.
+        schedule: Arc<Schedule>,
+    },
+    /// A node's turn has come, and waits for its release.
+    #[serde(rename = "rollout.node_waiting")]
+    RolloutNodeWaiting {
+        /// The node.
+        node: NodeId,
+    },
+    /// A client allowed a node's turn to start.
+    #[serde(rename = "rollout.node_released")]
+    RolloutNodeReleased {
+        /// The node.
+        node: NodeId,
+    },
+    /// A failed node no longer counts for the rollout's limits.
+    #[serde(rename = "rollout.node_dismissed")]
+    RolloutNodeDismissed {
+        /// The node.
+        node: NodeId,
+        /// The caller's reason.
+        reason: String,
     },
 }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use crate::machine::{Event, EventRecord, State};
 use crate::model::Timestamp;
 use crate::model::ids::RolloutId;
-use crate::model::rollout::{NotDeployed, Rollout, Standing};
+use crate::model::rollout::{NotDeployed, Rollout, Standing, Turns};
 
 impl State {
     pub(crate) fn fold_rollout(&mut self, id: RolloutId, record: &EventRecord) {
         if matches!(record.event, Event::RolloutForgotten {}) {
             self.rollouts.remove(&id);
             self.rollout_terms.remove(&id);
+            self.rollout_turns.remove(&id);
             self.forgotten_rollouts.insert(id, record.sequence);
             return;
         }
@@ -26,8 +27,16 @@ impl State {
         if let Event::RolloutNodeBegun { node } = record.event {
             self.indexes.rolling.insert((node, id));
         }
-        if let Event::RolloutNodeEnded { node, .. } = record.event {
+        if let Event::RolloutNodeEnded { node, .. } | Event::RolloutNodeSkipped { node, .. } =
+            record.event
+        {
             self.indexes.rolling.remove(&(node, id));
+        }
+        if let Event::RolloutScheduled { schedule } = &record.event {
+            self.rollout_turns.insert(id, Turns::new(Arc::clone(schedule)));
+        }
+        if let Some(turns) = self.rollout_turns.get_mut(&id) {
+            fold_turns(turns, &record.event);
         }
         if let Some(rollout) = self.rollouts.get_mut(&id) {
             fold_progress(rollout, &record.event, record.at);
@@ -37,8 +46,27 @@ impl State {
     }
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "other events concern no turn")]
+fn fold_turns(turns: &mut Turns, event: &Event) {
+    match event {
+        Event::RolloutNodeWaiting { node } => drop(turns.waiting.insert(*node)),
+        Event::RolloutNodeReleased { node } => drop(turns.released.insert(*node)),
+        Event::RolloutNodeDismissed { node, .. } => drop(turns.dismissed.insert(*node)),
+        Event::RolloutNodeBegun { node } | Event::RolloutNodeSkipped { node, .. } => {
+            turns.waiting.remove(node);
+        }
+        Event::RolloutStateChanged { standing } if standing.is_final() => turns.waiting.clear(),
+        _ => {}
+    }
+}
+
 fn fold_progress(rollout: &mut Rollout, event: &Event, at: Timestamp) {
     if let Event::RolloutNodeBegun { node } = event {
+        // With a schedule, a node can start before others that are held back.
+        let passed = rollout.plan.nodes[rollout.begun..].iter().position(|it| it == node);
+        if let Some(passed @ 1..) = passed {
+            Arc::make_mut(&mut rollout.plan).nodes[rollout.begun..][..=passed].rotate_right(1);
+        }
         rollout.begun += 1;
         rollout.in_flight.insert(*node);
     }
@@ -48,6 +76,7 @@ fn fold_progress(rollout: &mut Rollout, event: &Event, at: Timestamp) {
         rollout.failures.extend(failure);
     }
     if let Event::RolloutNodeSkipped { node, reason } = event {
+        rollout.begun -= usize::from(rollout.in_flight.remove(node).is_some());
         let plan = Arc::make_mut(&mut rollout.plan);
         plan.nodes.retain(|other| other != node);
         plan.skipped.push(NotDeployed { node: *node, reason: reason.clone() });

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use super::NodeChange;
 use crate::machine::Event;
-use crate::model::node::{FirmwareComponent, Node, Trigger};
+use crate::model::node::{FirmwareComponent, Node, PlanKind, Trigger};
 use crate::model::observation::updated_note;
+use crate::model::progress::Checkpoint;
 use crate::model::{FeatureLevel, Timestamp};
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -16,6 +17,8 @@ pub(crate) struct FirmwareUpdates {
     pub(crate) installed: BTreeMap<String, (String, Timestamp)>,
     /// The digest of the recorded values, from feature level 8. Conductors have only this.
     pub(crate) digest: Option<String>,
+    /// Whether the last plan is a service or a manual cleaning that has started the machine.
+    pub(crate) has_restarted: bool,
 }
 
 impl FirmwareUpdates {
@@ -41,7 +44,13 @@ impl FirmwareUpdates {
                     }
                 }
             }
+            Event::CheckpointReached { checkpoint } if checkpoint.name == Checkpoint::RESTART => {
+                let kind = node.plan.as_ref().map(|plan| plan.kind);
+                self.has_restarted = change.level >= FeatureLevel::SCHEDULES_ROLLOUTS
+                    && matches!(kind, Some(PlanKind::Service | PlanKind::ManualClean));
+            }
             Event::PlanStarted { plan } => {
+                self.has_restarted = false;
                 self.may_be_running |=
                     plan.steps.iter().any(|it| it.step.interface() == "firmware");
             }

@@ -157,6 +157,9 @@ pub struct StoredParts {
     /// The digest of the recorded firmware values.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) firmware_digest: Option<String>,
+    /// Whether the last plan is a service or a manual cleaning that has started the machine.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_restarted: bool,
 }
 
 /// Converts a record to its stored fields and back. The pattern has no `..`, so a new field does

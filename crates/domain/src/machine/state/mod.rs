@@ -29,7 +29,7 @@ use crate::model::node::Node;
 use crate::model::order::Terms;
 use crate::model::port::PortSpec;
 use crate::model::portgroup::PortgroupSpec;
-use crate::model::rollout::Rollout;
+use crate::model::rollout::{Rollout, Turns};
 use crate::model::site::Site;
 use crate::model::template::TemplateSpec;
 use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
@@ -72,6 +72,8 @@ pub struct State {
     pub(crate) automated_clean: Option<bool>,
     /// The terms of the rollouts that have any.
     pub(crate) rollout_terms: OrdMap<RolloutId, Terms>,
+    /// The progress of the rollouts that have a schedule.
+    pub(crate) rollout_turns: OrdMap<RolloutId, Turns>,
 
     pub(crate) ports: Resources<PortSpec>,
     pub(crate) portgroups: Resources<PortgroupSpec>,
@@ -213,6 +215,12 @@ impl State {
     #[must_use]
     pub fn rollout(&self, id: RolloutId) -> Option<&Rollout> {
         self.rollouts.get(&id)
+    }
+
+    /// A rollout's schedule and its progress; `None` if the rollout has no options.
+    #[must_use]
+    pub fn rollout_turns(&self, id: RolloutId) -> Option<&Turns> {
+        self.rollout_turns.get(&id)
     }
 
     /// All rollouts, by id. They are few.

@@ -135,6 +135,7 @@ impl State {
             Subject::Rollout(id) => {
                 copy_entry(&mut self.rollouts, &source.rollouts, id);
                 copy_entry(&mut self.rollout_terms, &source.rollout_terms, id);
+                copy_entry(&mut self.rollout_turns, &source.rollout_turns, id);
                 copy_entry(&mut self.forgotten_rollouts, &source.forgotten_rollouts, id);
             }
             Subject::Conductor(id) => {

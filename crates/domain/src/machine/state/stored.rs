@@ -25,7 +25,7 @@ use crate::model::node::Node;
 use crate::model::order::Terms;
 use crate::model::port::Port;
 use crate::model::portgroup::Portgroup;
-use crate::model::rollout::Rollout;
+use crate::model::rollout::{Rollout, Turns};
 use crate::model::site::Site;
 use crate::model::template::Template;
 use crate::model::volume::{VolumeConnector, VolumeTarget};
@@ -110,6 +110,8 @@ struct Stored {
     operations: Operations,
     #[serde(default, skip_serializing_if = "FirmwareStore::is_empty")]
     firmware: FirmwareStore,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    rollout_turns: OrdMap<RolloutId, Turns>,
 }
 
 impl Serialize for State {
@@ -176,6 +178,7 @@ impl From<State> for Stored {
             chassis: state.chassis.known,
             deleted_chassis: state.chassis.deleted,
             rollouts: state.rollouts,
+            rollout_turns: state.rollout_turns,
             forgotten_rollouts: state.forgotten_rollouts,
             operations: state.operations,
             firmware: state.firmware,
@@ -237,6 +240,7 @@ impl From<Stored> for State {
                 stored.deleted_inspection_rules,
             ),
             rollouts: stored.rollouts,
+            rollout_turns: stored.rollout_turns,
             forgotten_rollouts: stored.forgotten_rollouts,
             operations: stored.operations,
             firmware: stored.firmware,

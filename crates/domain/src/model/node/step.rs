@@ -186,7 +186,8 @@ impl Step {
     }
 
     /// Whether the step needs a running agent.
-    pub(super) fn needs_agent(&self) -> bool {
+    #[must_use]
+    pub fn needs_agent(&self) -> bool {
         let waits = matches!(self, Self::Wait(step) if step.wait_seconds().is_none());
         waits
             || matches!(self, Self::Firmware(step) if step.step == "raid.apply_configuration")

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Content, Expectation};
 use crate::model::ids::{AllocationId, CommandId};
+use crate::model::rollout::RolloutOptions;
 use crate::model::tenure::InheritedLabels;
 use crate::model::{Details, Invalid};
 
@@ -68,6 +69,10 @@ pub struct Terms {
     /// From feature level 8, whether the config drive gets the `network_data` of each node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub node_network_data: bool,
+    /// From feature level 8, the options of a new rollout. Its schedule records them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(skip))]
+    pub rollout: Option<Box<RolloutOptions>>,
 }
 
 /// A condition on the allocation of an order's node.

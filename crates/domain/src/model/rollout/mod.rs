@@ -1,4 +1,4 @@
-//! Rollouts: one deployment applied to many machines, canaries first, with limited concurrency.
+//! Rollouts: a deployment or a runbook for many machines, canaries first, with limited concurrency.
 //!
 //! No process drives a rollout. Whenever a command affects the rollout or one of its machines, the
 //! core decides the consequences in that same command: a machine is done, the next ones start, or
@@ -6,6 +6,7 @@
 //! twice. Only health checks run outside the core: on the conductor that owns the node, or in a
 //! client that calls back.
 
+mod schedule;
 mod spec;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use uuid::Uuid;
 use crate::model::Timestamp;
 use crate::model::ids::{NodeId, PlanId, RolloutId};
 
+pub use schedule::{Group, KeyLimit, RolloutOptions, Schedule, Turns};
 pub use spec::{HealthCheck, HealthCheckKind, IN_FLIGHT_MAX, Limits, NODES_MAX, RolloutSpec};
 
 /// A rollout and its progress.
@@ -55,7 +57,7 @@ pub struct Rollout {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RolloutPlan {
-    /// The participating machines, in the order in which they start.
+    /// The participating machines: those that have started, in that order, and then the others.
     pub nodes: Vec<NodeId>,
     /// The machines that were requested but are skipped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -214,8 +216,8 @@ impl Rollout {
         self.plan.nodes.len() - self.begun
     }
 
-    /// The id of the deployment that this rollout gives a node. A node with another deployment is
-    /// no longer under the rollout's control.
+    /// The id of the deployment, or of a runbook's plan, that this rollout gives a node. A node
+    /// with another is no longer under the rollout's control.
     #[must_use]
     pub fn deployment_of(&self, node: NodeId) -> PlanId {
         PlanId::new(Uuid::new_v5(&self.id.as_uuid(), node.as_uuid().as_bytes()))

@@ -1,9 +1,13 @@
 //! The request for a rollout: the deployment, the concurrency, and the stop conditions.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::model::ids::NodeName;
-use crate::model::node::{DeploymentSpec, Node, Verb, check_boot_url};
+use crate::model::node::{
+    DeployInterface, DeploymentSpec, ImageDownloadSource, Node, Verb, check_boot_url,
+};
 use crate::model::{FeatureLevel, Invalid};
 
 /// The maximum number of machines in one rollout.
@@ -22,9 +26,9 @@ pub struct RolloutSpec {
     /// Unique among rollouts that have not ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<NodeName>,
-    /// `deploy`, or `rebuild` for machines that hold a deployment.
+    /// `deploy`, `rebuild` for machines that hold a deployment, or `service` for runbooks.
     pub verb: Verb,
-    /// The deployment for every machine.
+    /// The deployment for every machine. Unused with `service`.
     pub deployment: DeploymentSpec,
     /// The concurrency and failure limits.
     pub limits: Limits,
@@ -79,6 +83,36 @@ pub enum HealthCheckKind {
 }
 
 impl RolloutSpec {
+    /// The spec of a rollout whose options have runbooks.
+    #[must_use]
+    pub fn for_runbooks(
+        name: Option<NodeName>,
+        limits: Limits,
+        health_check: Option<HealthCheck>,
+    ) -> Self {
+        let deployment = DeploymentSpec {
+            image: None,
+            deploy_interface: DeployInterface::Noop,
+            image_download_source: ImageDownloadSource::default(),
+            config_drive: None,
+            root_device: BTreeMap::new(),
+            partitions: None,
+            deploy_steps: Vec::new(),
+            boot_iso: None,
+            bootc: None,
+            network_boot: None,
+            installation: None,
+            boot_timeout_seconds: None,
+        };
+        Self { name, verb: Verb::Service, deployment, limits, health_check }
+    }
+
+    /// Whether the rollout runs runbooks, and deploys nothing.
+    #[must_use]
+    pub fn runs_runbooks(&self) -> bool {
+        self.verb == Verb::Service
+    }
+
     /// Validates the fields that do not depend on the state.
     ///
     /// # Errors
@@ -92,9 +126,13 @@ impl RolloutSpec {
         if ![Verb::Deploy, Verb::Rebuild].contains(&self.verb) {
             return Err(Invalid::new("verb", self.verb.as_str(), "is neither deploy nor rebuild"));
         }
-        self.limits.check()?;
-        self.health_check.iter().try_for_each(HealthCheck::check)?;
+        self.check_limits()?;
         self.deployment.check_at(level).map_err(|invalid| invalid.under("deployment"))
+    }
+
+    pub(crate) fn check_limits(&self) -> Result<(), Invalid> {
+        self.limits.check()?;
+        self.health_check.iter().try_for_each(HealthCheck::check)
     }
 }
 

@@ -14,6 +14,7 @@ const EXTRA: &str = "extra.";
 
 /// A key of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum NodeKey {
@@ -27,6 +28,7 @@ macro_rules! fields {
     ($($variant:ident = $name:literal),+ $(,)?) => {
         /// A field of a node that selectors can test.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+        #[cfg_attr(test, derive(schemars::JsonSchema))]
         #[non_exhaustive]
         pub enum Field {
             $(#[doc = concat!("`", $name, "`.")] #[serde(rename = $name)] $variant,)+

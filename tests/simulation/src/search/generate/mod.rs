@@ -85,6 +85,8 @@ generators! {
     SetManagement: 10 => orders::set_management;
     CreateRollout: 20 => orders::create_rollout;
     SteerRollout: 10 => orders::steer_rollout;
+    ReleaseTurn: 10 => orders::release_turn;
+    SkipTurn: 4 => orders::skip_turn;
     CallBack: 25 => orders::call_back;
 
     ClaimNode: 5 => reports::claim;

@@ -8,10 +8,12 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::order::{AllocationCondition, Content, Part, Terms};
 use bessemer_domain::model::rollout::{
-    HealthCheck, HealthCheckKind, Limits, RolloutSpec, RolloutVerb,
+    HealthCheck, HealthCheckKind, KeyLimit, Limits, RolloutOptions, RolloutSpec, RolloutVerb,
 };
+use bessemer_domain::model::selector::{Field, NodeKey};
 use bessemer_domain::queries::preview::{bind, preview};
 use bessemer_domain::{CommandBody, FeatureLevel, Subject};
+use serde_json::json;
 
 use super::deployments::{deployment, steps};
 use super::resources::allocation;
@@ -189,8 +191,46 @@ fn rollout_command(run: &mut Run) -> CommandBody {
 }
 
 pub(super) fn create_rollout(run: &mut Run) {
-    let body = rollout_command(run);
-    run.request(body);
+    let mut body = rollout_command(run);
+    if run.chance(70) {
+        run.request(body);
+        return;
+    }
+    let mut options = RolloutOptions::default();
+    options.waits_for_release = run.chance(60);
+    options
+        .key_limits
+        .extend(run.chance(50).then(|| KeyLimit::new(NodeKey::Field(Field::Owner), 1)));
+    if let CommandBody::CreateRollout { spec, .. } = &mut body
+        && run.chance(50)
+    {
+        let traits = run.state.nodes().flat_map(|node| &node.spec.traits);
+        let runbook = json!({
+            "kind": "runbook",
+            "name": "CUSTOM_RESTART",
+            "traits": Vec::from_iter(traits),
+            "steps": [{"step": "reboot", "priority": 50}],
+        });
+        options.runbooks.extend(serde_json::from_value(runbook).ok());
+        **spec = RolloutSpec::for_runbooks(None, spec.limits, spec.health_check.clone());
+    }
+    let mut terms = Terms::default();
+    terms.rollout = Some(Box::new(options));
+    run.request(bound(body, terms));
+}
+
+pub(super) fn release_turn(run: &mut Run) {
+    let waits =
+        |id: &RolloutId| run.state.rollout_turns(*id).is_some_and(|it| !it.waiting.is_empty());
+    let waiting = run.state.rollouts().map(|it| it.id).find(waits);
+    let rollout = waiting.unwrap_or_else(|| any_rollout(run));
+    let next = run.state.rollout_turns(rollout).and_then(|it| it.waiting.get_min().copied());
+    run.request(CommandBody::ReleaseTurn { rollout, node: next.unwrap_or_else(|| run.node_id()) });
+}
+
+pub(super) fn skip_turn(run: &mut Run) {
+    let rollout = any_rollout(run);
+    run.request(CommandBody::SkipTurn { rollout, node: run.node_id(), reason: "busy".to_owned() });
 }
 
 /// A rollout that waits for the health of a node, which becomes the slot's. Otherwise any rollout.

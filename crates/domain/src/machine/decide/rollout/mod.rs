@@ -1,11 +1,17 @@
 //! Rollouts: node selection, operator commands, and progress in response to other events.
 
-use std::collections::{BTreeMap, BTreeSet};
+pub(crate) mod runbook;
+mod turns;
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use self::runbook::Runbooks;
+pub(super) use self::turns::{release, skip};
 use super::decision::Decision;
 use super::guards::known;
 use super::{conductor, occupant, operation, provision};
-use crate::machine::rules::rollout::{Next, due_check, next_move, node_result, stages};
+use crate::machine::rules::rollout::{Next, due_check, next_move, node_result, schedule, stages};
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{ConductorId, Incarnation, NodeId, PlanId, RolloutId};
 use crate::model::node::{Node, Verb};
@@ -48,14 +54,19 @@ pub(super) fn create(
         .into());
     }
     let plan = plan(state, spec, nodes, image_bytes, terms)?;
-    if plan.nodes.is_empty() {
+    // A fleet that has no drift is a success.
+    if plan.nodes.is_empty() && plan.skipped.iter().all(|it| it.reason != runbook::NO_DRIFT) {
         let first = plan.skipped.first().map_or("none was named", |skipped| &skipped.reason);
         let reason = format!("include no eligible node: {first}");
         let invalid = Invalid::new("nodes", &nodes.len().to_string(), reason);
         return Err(Refused::new(invalid, Cause::NotEnoughNodes));
     }
+    let scheduled = terms.rollout.as_ref().map(|options| Event::RolloutScheduled {
+        schedule: Arc::new(schedule::of(state, spec, options, &plan.nodes)),
+    });
     let (spec, plan) = (Box::new(spec.clone()), Box::new(plan));
     let mut events = vec![(Subject::Rollout(id), Event::RolloutCreated { spec, plan })];
+    events.extend(scheduled.map(|event| (Subject::Rollout(id), event)));
     events.extend(forgotten(state));
     Ok(events)
 }
@@ -80,7 +91,8 @@ pub(crate) fn plan(
     image_bytes: Option<u64>,
     terms: &Terms,
 ) -> Result<RolloutPlan, Rejection> {
-    spec.check_at(state.feature_level).map_err(|invalid| invalid.under("spec"))?;
+    check_request(state, spec, terms).map_err(|invalid| invalid.under("spec"))?;
+    let runbooks = terms.rollout.as_deref().filter(|_| spec.runs_runbooks()).map(Runbooks::new);
     if nodes.len() > NODES_MAX {
         let reason = format!("are more than {NODES_MAX}");
         return Err(Invalid::new("nodes", &nodes.len().to_string(), reason).into());
@@ -100,6 +112,9 @@ pub(crate) fn plan(
             return Err("is held since a restore".to_owned());
         }
         state.check_allocation(node, terms).map_err(|it| it.to_string())?;
+        if let Some(runbooks) = &runbooks {
+            return runbooks.check(state, node);
+        }
         provision::check_no_system(state, node, spec.verb)?;
         let inventory = node.inventory.as_deref();
         match inventory.and_then(|inventory| inventory.too_small_for(image_bytes?)) {
@@ -117,6 +132,17 @@ pub(crate) fn plan(
         }
     }
     Ok(plan)
+}
+
+fn check_request(state: &State, spec: &RolloutSpec, terms: &Terms) -> Result<(), Invalid> {
+    terms.rollout.iter().try_for_each(|options| options.check())?;
+    if terms.rollout.as_ref().is_none_or(|options| options.runbooks.is_empty()) {
+        return spec.check_at(state.feature_level);
+    }
+    if !spec.runs_runbooks() {
+        return Err(Invalid::new("verb", spec.verb.as_str(), "does not run runbooks"));
+    }
+    spec.check_limits()
 }
 
 pub(super) fn steer(state: &State, id: RolloutId, verb: RolloutVerb) -> Decision {
@@ -201,22 +227,39 @@ pub(crate) fn follow(
     node: Option<NodeId>,
 ) -> Vec<(Subject, Event)> {
     let of = |event| (Subject::Rollout(rollout.id), event);
-    if let Some(node) = node.filter(|node| rollout.in_flight.contains(node))
-        && let Some(end) = node_result(state, rollout, node)
-    {
-        return vec![of(Event::RolloutNodeEnded { node, failure: end.err() })];
+    let turns = state.rollout_turns(rollout.id);
+    if let Some(node) = node.filter(|node| rollout.in_flight.contains(node)) {
+        let ended = |end: Result<(), String>| Event::RolloutNodeEnded { node, failure: end.err() };
+        let end = match turns.and_then(|it| it.schedule.runbook_of(node)) {
+            Some(runbook) => runbook::end(state, rollout, node, runbook),
+            None => node_result(state, rollout, node).map(ended),
+        };
+        // The search of a schedule is not repeated for each event of a running node.
+        if end.is_some() || turns.is_some() {
+            return end.into_iter().map(of).collect();
+        }
     }
     let moved = |standing| vec![of(Event::RolloutStateChanged { standing })];
     match next_move(state, rollout) {
         Next::Begin(node) => begin(state, rollout, node),
+        Next::AwaitRelease(node) => {
+            // No client should drain a node that the rollout would then skip.
+            let events = begin(state, rollout, node);
+            let starts = events.iter().any(|it| matches!(it.1, Event::PlanStarted { .. }));
+            if starts { vec![of(Event::RolloutNodeWaiting { node })] } else { events }
+        }
         Next::Stop(reason) => moved(Standing::Stopped(reason)),
         Next::Complete => moved(Standing::Completed),
         Next::Wait => Vec::new(),
     }
 }
 
-/// Starts a node's deployment, under the same rules as any other deployment request.
+/// Starts a node's turn, under the same rules as any other order.
 fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> {
+    if let Some(runbook) = state.rollout_turns(rollout.id).and_then(|it| it.schedule.runbook_of(id))
+    {
+        return runbook::begin(state, rollout, id, runbook);
+    }
     if state.feature_level >= FeatureLevel::BINDS_ORDERS
         && let Some(node) = state.node(id)
         && let Some(change) = reason_to_skip(rollout, node)

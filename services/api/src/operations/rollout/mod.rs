@@ -1,10 +1,14 @@
 //! Plans, starts, pauses and aborts rollouts. The state machine advances them.
 
+mod options;
+mod turns;
+mod warnings;
+
 use std::collections::BTreeMap;
 
 use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::{CommandId, NodeId, NodeName, RolloutId};
-use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, Node, Verb};
+use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, Verb};
 use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::model::rollout::{
     HealthCheckKind, NODES_MAX, Rollout, RolloutSpec, RolloutVerb,
@@ -17,18 +21,16 @@ use bessemer_proto::v1;
 use bessemer_wire::{ApiError, rollout};
 use uuid::Uuid;
 
+use self::warnings::{allocated, kept_by_rebuilds, mistaken, of_options};
+use super::deployment::network_data;
 use super::deployment::pipeline::{Checked, Pinned, Purpose};
 use super::deployment::rebuild::reset_terms;
-use super::deployment::{kept, network_data};
 use crate::operations::api::{Api, Freshness, now};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::node::mistakes;
 use crate::operations::node::order::allocation_condition;
 use crate::operations::project;
 use crate::operations::reference::{NodeReference, new_id};
-
-/// The most mistakes that a plan names.
-const MISTAKES_MAX: usize = 20;
 
 impl Api {
     pub(crate) async fn plan_rollout(
@@ -136,68 +138,6 @@ impl Api {
     }
 }
 
-/// The parts that the nodes of a rollout keep from their deployments, with a count for each.
-fn kept_by_rebuilds(
-    state: &State,
-    spec: &RolloutSpec,
-    nodes: &[NodeId],
-    terms: &Terms,
-) -> Vec<String> {
-    const WARNINGS_MAX: usize = 10;
-    let mut groups = BTreeMap::<String, Vec<&Node>>::new();
-    let rebuilt = nodes.iter().filter(|_| spec.verb == Verb::Rebuild);
-    for node in rebuilt.filter_map(|id| state.node(*id)) {
-        // A node whose config drive cannot be merged fails in its turn.
-        let Ok(merged) = state.inherit(node, None, terms, spec.deployment.clone()) else {
-            continue;
-        };
-        for warning in kept::warnings(Some(&spec.deployment), &merged) {
-            groups.entry(warning).or_default().push(node);
-        }
-    }
-    let describe = |(warning, nodes): (&String, &Vec<&Node>)| match nodes.len() {
-        1 => format!("{}: {warning}", nodes[0].label()),
-        count => format!("{} and {} more: {warning}", nodes[0].label(), count - 1),
-    };
-    let mut warnings: Vec<_> = groups.iter().take(WARNINGS_MAX).map(describe).collect();
-    if groups.len() > WARNINGS_MAX {
-        warnings.push("more nodes keep other parts; --dry-run shows them for each node".to_owned());
-    }
-    warnings
-}
-
-/// Warns of the nodes that the rollout deploys although they have an allocation.
-fn allocated(state: &State, spec: &RolloutSpec, nodes: &[NodeId]) -> Option<String> {
-    let deployed = nodes.iter().filter(|_| spec.verb == Verb::Deploy);
-    let mut allocated =
-        deployed.filter_map(|id| state.node(*id)).filter_map(|it| Some((it, it.allocation?)));
-    let (node, allocation) = allocated.next()?;
-    let more = match allocated.count() {
-        0 => String::new(),
-        count => format!(", and {count} more nodes have allocations"),
-    };
-    Some(format!(
-        "{} is allocated to {}{more}; the rollout deploys it all the same",
-        node.label(),
-        state.allocation_label(allocation)
-    ))
-}
-
-/// Each mistake in the nodes' settings once, with the first node that has it.
-fn mistaken(project: Option<&str>, state: &State, nodes: &[NodeId]) -> Vec<String> {
-    let mut found = BTreeMap::<String, (&Node, usize)>::new();
-    for node in nodes.iter().filter_map(|id| state.node(*id)) {
-        for mistake in mistakes::of_node(project, state, node, &[]) {
-            found.entry(mistake).and_modify(|it| it.1 += 1).or_insert((node, 0));
-        }
-    }
-    let warning = |(mistake, (node, more)): (String, (&Node, usize))| match more {
-        0 => format!("{}: {mistake}", node.label()),
-        _ => format!("{} and {more} more: {mistake}", node.label()),
-    };
-    found.into_iter().take(MISTAKES_MAX).map(warning).collect()
-}
-
 /// A rollout request in domain types.
 struct RolloutRequest {
     spec: RolloutSpec,
@@ -221,9 +161,14 @@ impl Api {
         let mut kept = kept_by_rebuilds(&state, &spec, &plan.nodes, &terms);
         kept.extend(allocated(&state, &spec, &plan.nodes).into_iter().chain(warning));
         kept.extend(mistaken(requester.who.project(), &state, &plan.nodes));
+        kept.extend(terms.rollout.iter().flat_map(|it| of_options(&state, it, &plan.nodes)));
         let id = RolloutId::new(new_id(&request.id)?);
         let planned = Rollout::new(id, spec, plan, caller.actor, now());
         let mut message = rollout::whole_to_proto(&state, &planned);
+        if let Some(options) = &terms.rollout {
+            rollout::add_options(&mut message, options);
+            options::add_drift(&state, options, &mut message.status.get_or_insert_default().nodes);
+        }
         // A plan is not a rollout yet, so it has no id, state or wait.
         if let (Some(metadata), Some(status)) = (&mut message.metadata, &mut message.status) {
             metadata.id.clear();
@@ -277,6 +222,17 @@ impl Api {
         }
         let id = |reference: &String| reference.parse::<NodeReference>()?.id(state);
         let nodes = request.nodes.iter().map(id).collect::<Result<Vec<_>, ApiError>>()?;
+        let options = options::from_proto(state, request)?;
+        let skip_allocated = ("skip_allocated", "");
+        let allocation =
+            allocation_condition(requester, state, skip_allocated, request.skip_allocated)?;
+        if options.as_ref().is_some_and(|it| !it.runbooks.is_empty()) {
+            let spec = rollout::spec_for_runbooks(request)?;
+            let mut terms = Terms::default();
+            terms.allocation = allocation;
+            terms.rollout = options;
+            return Ok(RolloutRequest { spec, nodes, image_bytes: None, terms, warning: None });
+        }
         let given = request.spec.as_ref().and_then(|spec| spec.deployment.as_ref());
         let is_named = given.is_none_or(|given| !given.deploy_interface.is_empty());
         let interface = if is_named { None } else { interface_of(state, &nodes)? };
@@ -291,8 +247,8 @@ impl Api {
         let spec = rollout::spec_with_deployment(request, |_| Ok(spec))?;
         let mut terms = reset_terms(&request.reset, spec.verb == Verb::Rebuild)?;
         terms.content = content;
-        terms.allocation =
-            allocation_condition(requester, state, ("skip_allocated", ""), request.skip_allocated)?;
+        terms.allocation = allocation;
+        terms.rollout = options;
         let mut targets: Vec<_> = nodes.iter().filter_map(|id| state.node(*id)).collect();
         if request.node_network_data {
             network_data::check(state, Some(given))?;
@@ -380,11 +336,7 @@ impl Api {
         };
         let (rollout, node, body) = self.look(Freshness::Latest, look).await??;
         self.submit(caller, body).await?;
-        let state = self.ledger.state();
-        let found = find(&state, &rollout.to_string())?;
-        let stage = stages(&state, found).find(|(its, ..)| *its == node);
-        let stage = stage.ok_or_else(|| ApiError::not_found("node", &request.node))?;
-        Ok(rollout::node_to_proto(&state, stage))
+        self.committed_turn(rollout, node)
     }
 
     fn committed_rollout(&self, id: RolloutId) -> Result<v1::Rollout, ApiError> {

@@ -1,18 +1,22 @@
 //! Decides a rollout's next action, and the stage of each of its nodes.
 
+pub(crate) mod schedule;
+
 use std::collections::BTreeMap;
 
 use crate::machine::State;
 use crate::model::Timestamp;
 use crate::model::ids::{NodeId, RolloutId};
-use crate::model::node::ProvisionState;
-use crate::model::rollout::{HealthCheckKind, Rollout, Stage, Standing};
+use crate::model::node::{Node, ProvisionState};
+use crate::model::rollout::{HealthCheckKind, Limits, Rollout, Stage, Standing};
 
 /// A rollout's next action.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// Start deploying this node.
+    /// Start this node's turn.
     Begin(NodeId),
+    /// Let this node wait for its release.
+    AwaitRelease(NodeId),
     /// Stop the rollout for this reason.
     Stop(String),
     /// Mark the rollout as completed.
@@ -38,29 +42,42 @@ pub(crate) fn next_move(state: &State, rollout: &Rollout) -> Next {
         (Standing::Running | Standing::Paused, None) if rollout.in_flight.is_empty() => {
             Next::Complete
         }
-        (Standing::Running, Some(node)) => match reason_to_stop(state, rollout) {
-            Some(reason) => Next::Stop(reason),
-            None if free_slots(rollout) > 0 && !state.is_held(*node) => Next::Begin(*node),
-            None => Next::Wait,
-        },
+        (Standing::Running, Some(node)) => {
+            if let Some(turns) = state.rollout_turns(rollout.id) {
+                return schedule::next_move(state, rollout, turns);
+            }
+            let limits = rollout.spec.limits;
+            let succeeded = rollout.succeeded();
+            let has_slot = rollout.in_flight.len() < width(limits, succeeded);
+            match reason_to_stop(state, rollout, |_| succeeded < limits.canary as usize) {
+                Some(reason) => Next::Stop(reason),
+                None if has_slot && !state.is_held(*node) => Next::Begin(*node),
+                None => Next::Wait,
+            }
+        }
         (_, _) => Next::Wait,
     }
 }
 
-/// The number of nodes to start now. The canary runs alone. After it, the number in flight is at
-/// most one more than the number that have succeeded, so each wave can double, up to the limit.
-fn free_slots(rollout: &Rollout) -> usize {
-    let limits = rollout.spec.limits;
-    let (canary, succeeded) = (limits.canary as usize, rollout.succeeded());
+/// The most nodes in flight. The canary runs alone. After it, the number in flight is at most one
+/// more than the number that have succeeded, so each wave can double, up to the limit.
+fn width(limits: Limits, succeeded: usize) -> usize {
+    let canary = limits.canary as usize;
     let width = if succeeded < canary { canary - succeeded } else { succeeded + 1 };
-    width.min(limits.max_in_flight as usize).saturating_sub(rollout.in_flight.len())
+    width.min(limits.max_in_flight as usize)
 }
 
-fn reason_to_stop(state: &State, rollout: &Rollout) -> Option<String> {
+fn reason_to_stop(
+    state: &State,
+    rollout: &Rollout,
+    is_canary: impl Fn(NodeId) -> bool,
+) -> Option<String> {
     let limits = rollout.spec.limits;
     let (failed, total) = (rollout.failures.len() - rollout.pardoned, rollout.plan.nodes.len());
-    let newest = rollout.failures.last().filter(|_| failed > 0)?;
-    let why = if rollout.succeeded() < limits.canary as usize {
+    let mut recent = rollout.failures.iter().rev().take(failed);
+    let canary = recent.clone().find(|it| is_canary(it.node));
+    let newest = canary.or_else(|| recent.next())?;
+    let why = if canary.is_some() {
         "the canary failed".to_owned()
     } else if failed > limits.failures_allowed(total) {
         let percent = limits.max_failed_percent;
@@ -68,12 +85,15 @@ fn reason_to_stop(state: &State, rollout: &Rollout) -> Option<String> {
     } else {
         return None;
     };
-    let node = state.node(newest.node);
-    let node = node.map_or_else(|| newest.node.to_string(), |node| node.label());
-    Some(format!("{why}; the last one, {node}: {}", newest.reason))
+    Some(format!("{why}; the last one, {}: {}", label_of(state, newest.node), newest.reason))
 }
 
-/// The result of an in-flight node; `None` while it is still in progress.
+/// The name of a node that may have been deleted.
+pub(crate) fn label_of(state: &State, node: NodeId) -> String {
+    state.node(node).map_or_else(|| node.to_string(), Node::label)
+}
+
+/// The result of an in-flight deployment; `None` while it is still in progress.
 pub(crate) fn node_result(
     state: &State,
     rollout: &Rollout,
@@ -121,8 +141,11 @@ pub fn stages<'a>(
 pub(crate) fn due_check(state: &State, rollout: &Rollout, id: NodeId) -> Option<DueCheck> {
     let check = rollout.spec.health_check.as_ref()?;
     let node = state.node(id).filter(|_| rollout.in_flight.contains(&id))?;
-    let is_ours = node.deployment.as_ref().is_some_and(|it| it.id == rollout.deployment_of(id));
-    if !is_ours || node.provision.state != ProvisionState::Active {
+    let own = match rollout.spec.runs_runbooks() {
+        true => node.plan.as_ref().map(|it| it.id),
+        false => node.deployment.as_ref().map(|it| it.id),
+    };
+    if own != Some(rollout.deployment_of(id)) || node.provision.state != ProvisionState::Active {
         return None;
     }
     let limit = std::time::Duration::from_secs(check.limit_seconds.into());

@@ -1,0 +1,193 @@
+//! A node's turn in a rollout of runbooks.
+//!
+//! - A deployed node gets a service. A free one gets a manual cleaning, and returns to its state.
+//! - A node that has no drift, or cannot take the order when its turn comes, is skipped.
+//! - A turn succeeds if its plan does, every update was read back, and no value differs.
+//! - A turn that has not restarted the machine had nothing to change. It counts as skipped, because
+//!   it proves nothing as a canary.
+//!
+//! The reasons are stored format.
+
+use uuid::Uuid;
+
+use super::stored_text;
+use crate::machine::decide::decision::Decision;
+use crate::machine::decide::{operation, provision};
+use crate::machine::{Command, CommandBody, Event, ProvisionVerb, State, Subject};
+use crate::model::baseline::{Baseline, Drift};
+use crate::model::ids::{NodeId, PlanId, RolloutId};
+use crate::model::json::JsonMap;
+use crate::model::node::{
+    Node, Plan, PowerState, Provision, ProvisionState, RequestedStep, Step, StepStatus, Trigger,
+    Verb,
+};
+use crate::model::observation::NOT_VERIFIED;
+use crate::model::operation::OperationKind;
+use crate::model::order::Terms;
+use crate::model::rollout::{Rollout, RolloutOptions};
+use crate::model::template::TemplateSpec;
+
+pub(super) const NO_DRIFT: &str = "has no drift";
+
+/// The runbooks of a rollout, each parsed once for all nodes.
+pub(crate) struct Runbooks<'a> {
+    options: &'a RolloutOptions,
+    baselines: Vec<Baseline>,
+}
+
+impl<'a> Runbooks<'a> {
+    pub(crate) fn new(options: &'a RolloutOptions) -> Self {
+        let baselines = options.runbooks.iter().map(|it| Baseline::of(&it.steps)).collect();
+        Self { options, baselines }
+    }
+
+    /// The node's runbook, or the reason why it has none.
+    pub(crate) fn of(&self, node: &Node) -> Result<(&'a TemplateSpec, &Baseline), String> {
+        let index = self.options.runbook_of(node).ok_or_else(|| {
+            let runbooks = self.options.runbooks.iter();
+            let wanted = runbooks.map(|it| it.traits.first().unwrap_or(&it.name).as_str());
+            format!("lacks the trait {}", Vec::from_iter(wanted).join(" or "))
+        })?;
+        Ok((&self.options.runbooks[index], &self.baselines[index]))
+    }
+
+    /// The reason to skip the node, if it has one now.
+    pub(super) fn check(&self, state: &State, node: &Node) -> Result<(), String> {
+        let (runbook, baseline) = self.of(node)?;
+        let origin = (PlanId::new(Uuid::nil()), RolloutId::new(Uuid::nil()));
+        order(state, origin, node, runbook, baseline).map(drop)
+    }
+}
+
+/// Starts the node's turn, or skips it.
+pub(super) fn begin(
+    state: &State,
+    rollout: &Rollout,
+    id: NodeId,
+    runbook: &TemplateSpec,
+) -> Vec<(Subject, Event)> {
+    let subject = Subject::Rollout(rollout.id);
+    let origin = (rollout.deployment_of(id), rollout.id);
+    let node = state.node(id).ok_or_else(|| "was deleted".to_owned());
+    match node.and_then(|it| order(state, origin, it, runbook, &Baseline::of(&runbook.steps))) {
+        Ok(events) => [vec![(subject, Event::RolloutNodeBegun { node: id })], events].concat(),
+        Err(reason) => vec![(subject, Event::RolloutNodeSkipped { node: id, reason })],
+    }
+}
+
+/// The events of the node's order, or the reason to skip it.
+pub(crate) fn order(
+    state: &State,
+    (id, rollout): (PlanId, RolloutId),
+    node: &Node,
+    runbook: &TemplateSpec,
+    baseline: &Baseline,
+) -> Result<Vec<(Subject, Event)>, String> {
+    use ProvisionState::{Active, Available, Manageable, ServiceFailed};
+    if baseline.drift(state.firmware_values(node.id)) == Drift::Equal {
+        return Err(NO_DRIFT.to_owned());
+    }
+    let at = node.provision.state;
+    if at == Available && node.allocation.is_some() {
+        return Err("is allocated, and may be deployed at any moment".to_owned());
+    }
+    state.check_controlled(node).map_err(|it| stored_text(&it.rejection))?;
+    let (verb, events) = if [Active, ServiceFailed].contains(&at) {
+        (Verb::Service, decide_verb(state, id, node, ProvisionVerb::Service(runbook.steps.clone())))
+    } else if [Available, Manageable].contains(&at) {
+        (Verb::Clean, clean(state, id, node, runbook, baseline))
+    } else {
+        return Err(format!("is `{at}`"));
+    };
+    let mut events = events.map_err(|it| stored_text(&it.rejection))?;
+    let kind = OperationKind::Provision(verb);
+    operation::start(state, node.id, (id, Some(rollout)), kind, &Terms::default(), &mut events);
+    Ok(events)
+}
+
+fn decide_verb(state: &State, id: PlanId, node: &Node, verb: ProvisionVerb) -> Decision {
+    let body = CommandBody::Provision { node: node.id, expected_version: None, verb: verb.clone() };
+    let command = Command::new(id, "", state.now(), body);
+    provision::decide(state, &command, node, &verb, &Terms::default())
+}
+
+/// A manual cleaning whose target is the state that the node has now.
+fn clean(
+    state: &State,
+    id: PlanId,
+    node: &Node,
+    runbook: &TemplateSpec,
+    baseline: &Baseline,
+) -> Decision {
+    let mut steps: Vec<_> = runbook.steps.iter().cloned().map(Step::asked_for).collect();
+    // The BMC's steps leave the machine on. Only an expected version shows that its firmware has
+    // finished writing itself.
+    let was_unused = node.power.state == Some(PowerState::Off) || node.machine.idle.is_some();
+    if was_unused && baseline.has_all_versions() && !steps.iter().any(Step::needs_agent) {
+        let step = "power_off".to_owned();
+        let power_off =
+            RequestedStep { step, args: JsonMap::new(), priority: 1, limit_seconds: None };
+        steps.push(Step::asked_for(power_off));
+    }
+    let from = node.provision.state;
+    let to = ProvisionState::Manageable;
+    let managed =
+        Node { provision: Provision { state: to, ..node.provision.clone() }, ..node.clone() };
+    let mut events = decide_verb(state, id, &managed, ProvisionVerb::Clean(steps))?;
+    if from != to {
+        for (_, event) in &mut events {
+            if let Event::ProvisionStateChanged { target, .. } = event {
+                *target = Some(from);
+            }
+        }
+        let trigger = Trigger::Verb(Verb::Manage);
+        let manage = Event::ProvisionStateChanged { from, to, trigger, target: None };
+        events.insert(0, (Subject::Node(node.id), manage));
+    }
+    Ok(events)
+}
+
+/// The end of the node's turn; `None` while its plan or its health check runs.
+pub(super) fn end(
+    state: &State,
+    rollout: &Rollout,
+    id: NodeId,
+    runbook: &TemplateSpec,
+) -> Option<Event> {
+    let failed = |reason: String| Some(Event::RolloutNodeEnded { node: id, failure: Some(reason) });
+    let Some(node) = state.node(id) else { return failed("was deleted".to_owned()) };
+    let Some(plan) = node.plan.as_ref().filter(|it| it.id == rollout.deployment_of(id)) else {
+        return failed("was taken: it was given something else to do".to_owned());
+    };
+    let at = node.provision.state;
+    if at.is_transient() {
+        return None;
+    }
+    if !plan.steps.iter().all(|it| matches!(it.status, StepStatus::Done { .. })) {
+        return failed(node.last_error.clone().unwrap_or_else(|| format!("is `{at}`")));
+    }
+    let baseline = Baseline::of(&runbook.steps);
+    let values = state.firmware_values(id);
+    let drift = baseline.drift(values);
+    if drift == Drift::Different {
+        let differences = baseline.differences(values);
+        let known = differences.iter().filter(|it| it.found.is_some() && it.wanted.is_some());
+        let texts: Vec<_> = known.map(ToString::to_string).collect();
+        return failed(format!("still differs: {}", texts.join("; ")));
+    }
+    if let Some(note) = unverified_update(state, id, plan).filter(|_| drift != Drift::Equal) {
+        return failed(format!("the update is {note}"));
+    }
+    if !baseline.is_empty() && !state.parts(id).firmware.has_restarted && !plan.uses_agent() {
+        return Some(Event::RolloutNodeSkipped { node: id, reason: NO_DRIFT.to_owned() });
+    }
+    let is_checked = rollout.spec.health_check.is_some() && at == ProvisionState::Active;
+    (!is_checked).then_some(Event::RolloutNodeEnded { node: id, failure: None })
+}
+
+fn unverified_update<'a>(state: &'a State, node: NodeId, plan: &Plan) -> Option<&'a str> {
+    let is_update =
+        |index: usize| plan.steps.get(index).is_some_and(|it| it.step.interface() == "firmware");
+    let mut notes = state.step_notes(node).iter().filter(|it| is_update(it.0));
+    notes.find(|it| it.1.starts_with(NOT_VERIFIED)).map(|it| it.1.as_str())
+}

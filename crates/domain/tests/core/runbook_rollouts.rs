@@ -1,0 +1,236 @@
+//! Rollouts of runbooks: the order that each node gets, its result, and the canaries.
+
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{
+    FieldChange, MachineFact, MachineModel, PlanKind, PowerState, PowerTarget, ProvisionState,
+    StepReport, StepResult,
+};
+use bessemer_domain::model::observation::{NOT_VERIFIED, Observation};
+use bessemer_domain::model::progress::Checkpoint;
+use bessemer_domain::model::rollout::{
+    HealthCheckKind, RolloutOptions, RolloutSpec, RolloutVerb, Standing,
+};
+use bessemer_domain::{CommandBody, Outcome};
+use serde_json::{Value, json};
+
+use crate::baselines::{give_trait, reading, runbook, sync, update};
+use crate::rollout_schedules::{self, per_rack, picture, release, skip, standing};
+use crate::rollouts::{checked, fail, fleet, id, spec, steer};
+use crate::world::World;
+
+const NAME: &str = "CUSTOM_BASELINE";
+
+/// Available nodes of these models, with version 1.0.
+fn models(products: &[&str]) -> (World, Vec<NodeId>) {
+    let (world, nodes) = fleet(products.len());
+    let mut world = world.upgraded();
+    for (node, product) in nodes.iter().zip(products) {
+        world.subject = *node;
+        let model = MachineModel { product: (*product).to_owned(), ..MachineModel::default() };
+        let facts = vec![MachineFact::Model(model)];
+        world.expect(CommandBody::RecordMachine {
+            node: *node,
+            epoch: world.node().epoch(),
+            facts,
+        });
+        give_trait(&mut world, *node, NAME);
+        sync(&mut world, *node, reading("1.0", &json!({})));
+    }
+    (world, nodes)
+}
+
+fn order(world: &mut World, node: NodeId, verb: ProvisionVerb) {
+    world.subject = node;
+    world.verb(verb).unwrap();
+    world.settle();
+}
+
+fn deploy(world: &mut World, node: NodeId) {
+    order(world, node, ProvisionVerb::Deploy(Box::new(spec(1, 1, 0).deployment)));
+}
+
+fn create(world: &mut World, like: RolloutSpec, steps: &[Value], nodes: &[NodeId]) -> Outcome {
+    let mut options = RolloutOptions::default();
+    options.runbooks.push(runbook(NAME, steps));
+    let spec = RolloutSpec::for_runbooks(None, like.limits, like.health_check);
+    rollout_schedules::create(world, spec, options, nodes)
+}
+
+fn to_version_2() -> [Value; 1] {
+    [update("bios", Some("2.0"))]
+}
+
+/// What a conductor reports about an update.
+#[derive(Clone, Copy, PartialEq)]
+enum Flash {
+    Verified,
+    Unverified,
+    Unneeded,
+}
+
+fn flash(world: &mut World, node: NodeId, flash: Flash, version: &str) {
+    world.subject = node;
+    let (plan, index, planned) = world.node().current_step().unwrap();
+    let plan = plan.id;
+    world.begin(planned.step.clone());
+    let epoch = world.node().epoch();
+    if flash != Flash::Unneeded {
+        let checkpoint = Checkpoint::new(Checkpoint::RESTART, Vec::new());
+        world.expect(CommandBody::RecordCheckpoint { node, epoch, plan, index, checkpoint });
+    }
+    if flash == Flash::Unverified {
+        let note = format!("{NOT_VERIFIED}cpld: the BMC reports no version for it");
+        let observation = Box::new(Observation::StepNote { plan, index, note });
+        world.expect(CommandBody::Observe { node, epoch, observation });
+    }
+    let firmware = reading(version, &json!({}));
+    let result = StepResult::Firmware { firmware, power: PowerState::On };
+    world.report(StepReport::Completed(Box::new(result)));
+    world.settle();
+}
+
+fn last_failure(world: &World) -> &str {
+    &world.state.rollout(id(1)).unwrap().failures.last().unwrap().reason
+}
+
+#[test]
+fn each_node_gets_the_order_for_its_state_and_returns_to_that_state() {
+    use ProvisionState::{Active, Available, Manageable};
+    let (mut world, nodes) = models(&["a", "a", "a"]);
+    deploy(&mut world, nodes[0]);
+    let changes = vec![FieldChange::Protected(true)];
+    world.expect(CommandBody::UpdateNode { node: nodes[0], expected_version: None, changes });
+    order(&mut world, nodes[1], ProvisionVerb::Manage);
+    world.subject = nodes[2];
+    world.update(FieldChange::AutomatedClean(Some(true))).unwrap();
+    world.expect(CommandBody::SetPower {
+        node: nodes[2],
+        expected_version: None,
+        target: PowerTarget::Off,
+        limit_seconds: None,
+        boot_device: None,
+    });
+    world.settle();
+
+    create(&mut world, spec(3, 3, 0), &to_version_2(), &nodes).unwrap();
+    let expected = [
+        (PlanKind::Service, Active),
+        (PlanKind::ManualClean, Manageable),
+        (PlanKind::ManualClean, Available),
+    ];
+    for (node, (kind, state)) in nodes.iter().zip(expected) {
+        flash(&mut world, *node, Flash::Verified, "2.0");
+        let plan = world.node().plan.clone().unwrap();
+        assert_eq!((plan.kind, world.node().provision.state), (kind, state));
+        assert!(plan.last_erasure().is_none() && !plan.uses_agent(), "{plan:?}");
+        let operation = world.state.operations().get(plan.id).unwrap();
+        assert_eq!(operation.order.rollout, Some(id(1)));
+    }
+    assert_eq!(world.node().power.state, Some(PowerState::Off), "it was off before");
+    assert_eq!((picture(&world, &nodes).as_str(), standing(&world)), ("ddd", &Standing::Completed));
+}
+
+#[test]
+fn each_model_has_its_own_canary() {
+    let (mut world, nodes) = models(&["a", "a", "a", "b", "b", "b"]);
+    create(&mut world, spec(1, 10, 100), &to_version_2(), &nodes).unwrap();
+    assert_eq!(picture(&world, &nodes), ">..>..");
+    flash(&mut world, nodes[0], Flash::Verified, "2.0");
+    flash(&mut world, nodes[1], Flash::Verified, "2.0");
+    assert_eq!(picture(&world, &nodes), "dd>>..");
+    fail(&mut world, nodes[3]);
+    let Standing::Stopped(reason) = standing(&world) else { panic!("{:?}", standing(&world)) };
+    assert!(reason.starts_with("the canary failed; the last one, m3"), "{reason}");
+}
+
+#[test]
+fn node_without_drift_is_not_touched_and_is_no_canary() {
+    let (mut world, nodes) = models(&["a"; 5]);
+    sync(&mut world, nodes[0], reading("2.0", &json!({})));
+    create(&mut world, spec(1, 10, 0), &to_version_2(), &nodes).unwrap();
+    sync(&mut world, nodes[2], reading("2.0", &json!({})));
+    let versions = |world: &World| [0, 2].map(|it| world.state.node(nodes[it]).unwrap().version);
+    let before = versions(&world);
+    // Its record was out of date.
+    flash(&mut world, nodes[1], Flash::Unneeded, "2.0");
+    assert_eq!(picture(&world, &nodes), "sss>.");
+    assert_eq!(versions(&world), before);
+}
+
+#[test]
+fn fleet_without_drift_completes_at_once() {
+    let (mut world, nodes) = models(&["a", "a"]);
+    create(&mut world, spec(1, 1, 0), &[update("bios", Some("1.0"))], &nodes).unwrap();
+    assert_eq!((picture(&world, &nodes).as_str(), standing(&world)), ("ss", &Standing::Completed));
+}
+
+#[test]
+fn version_that_is_not_read_back_does_not_pass_a_canary() {
+    let cases = [
+        (update("cpld", None), Flash::Unverified, "the update is not verified: cpld"),
+        (update("bios", Some("2.0")), Flash::Verified, "still differs: bios is 1.0, not 2.0"),
+    ];
+    for (step, report, reason) in cases {
+        let (mut world, nodes) = models(&["a", "a"]);
+        create(&mut world, spec(1, 10, 100), &[step], &nodes).unwrap();
+        flash(&mut world, nodes[0], report, "1.0");
+        assert_eq!(picture(&world, &nodes), "f.");
+        assert!(last_failure(&world).starts_with(reason), "{}", last_failure(&world));
+    }
+}
+
+#[test]
+fn health_check_applies_to_deployed_nodes_which_have_their_own_canary() {
+    let (mut world, nodes) = models(&["a"; 3]);
+    deploy(&mut world, nodes[1]);
+    deploy(&mut world, nodes[2]);
+    let spec = checked(HealthCheckKind::CallBack {}, spec(1, 10, 0));
+    create(&mut world, spec, &to_version_2(), &nodes).unwrap();
+    flash(&mut world, nodes[0], Flash::Verified, "2.0");
+    flash(&mut world, nodes[1], Flash::Verified, "2.0");
+    assert_eq!(picture(&world, &nodes), "dc.");
+    world.expect(CommandBody::CallBack { rollout: id(1), node: nodes[1], failure: None });
+    assert_eq!(picture(&world, &nodes), "dd>");
+}
+
+#[test]
+fn node_that_is_busy_or_newly_deployed_at_its_turn_is_skipped() {
+    let (mut world, nodes) = models(&["a"; 4]);
+    create(&mut world, spec(1, 1, 0), &to_version_2(), &nodes).unwrap();
+    deploy(&mut world, nodes[1]);
+    order(&mut world, nodes[2], ProvisionVerb::Manage);
+    world.verb(ProvisionVerb::Inspect).unwrap();
+    flash(&mut world, nodes[0], Flash::Verified, "2.0");
+    assert_eq!(picture(&world, &nodes), "dss>");
+}
+
+#[test]
+fn runbook_that_can_destroy_data_is_refused() {
+    let (mut world, nodes) = models(&["a"]);
+    for step in ["erase_devices", "delete_configuration", "clear_tpm"] {
+        let steps = [update("bios", Some("2.0")), json!({"step": step, "priority": 10})];
+        let refused = create(&mut world, spec(1, 1, 0), &steps, &nodes).unwrap_err().to_string();
+        assert!(refused.contains(&format!("`{step}`, which can destroy data")), "{refused}");
+    }
+}
+
+/// A rollout with every option, whose nodes end in every way.
+pub(crate) fn scenario() -> World {
+    let (mut world, nodes) = models(&["a", "a", "b", "a", "a"]);
+    deploy(&mut world, nodes[0]);
+    sync(&mut world, nodes[4], reading("2.0", &json!({"Turbo": "On"})));
+    let mut options = per_rack(1, true);
+    options.runbooks.push(runbook(NAME, &to_version_2()));
+    let spec = RolloutSpec::for_runbooks(None, spec(1, 5, 100).limits, None);
+    rollout_schedules::create(&mut world, spec, options, &nodes).unwrap();
+    nodes.iter().for_each(|node| drop(release(&mut world, *node).unwrap()));
+    flash(&mut world, nodes[0], Flash::Verified, "2.0");
+    flash(&mut world, nodes[1], Flash::Verified, "1.0");
+    skip(&mut world, nodes[1]).unwrap();
+    steer(&mut world, RolloutVerb::Resume).unwrap();
+    flash(&mut world, nodes[2], Flash::Verified, "2.0");
+    flash(&mut world, nodes[3], Flash::Unneeded, "2.0");
+    assert_eq!(picture(&world, &nodes), "dfdss");
+    world
+}

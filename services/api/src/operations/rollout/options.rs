@@ -1,0 +1,58 @@
+//! The runbooks, the limits for keys and the wait for releases of a rollout request.
+
+use bessemer_domain::model::baseline::Baseline;
+use bessemer_domain::model::rollout::{KeyLimit, RolloutOptions};
+use bessemer_domain::{FeatureLevel, Invalid, State};
+use bessemer_proto::v1;
+use bessemer_wire::ApiError;
+
+/// The most differences that a plan names for one node.
+const DIFFERENCES_MAX: usize = 3;
+
+/// `None` for a request without options, which every feature level can record.
+pub(super) fn from_proto(
+    state: &State,
+    request: &v1::CreateRolloutRequest,
+) -> Result<Option<Box<RolloutOptions>>, ApiError> {
+    let Some(spec) = &request.spec else { return Ok(None) };
+    let mut options = RolloutOptions::default();
+    options.waits_for_release = spec.wait_for_release;
+    for name in &spec.runbooks {
+        let runbook = state.runbook(name).ok_or_else(|| ApiError::not_found("template", name))?;
+        options.runbooks.push(runbook.spec.clone());
+    }
+    for limit in &spec.key_limits {
+        let key = limit.key.parse().map_err(|it: Invalid| it.under("spec.key_limits"))?;
+        options.key_limits.push(KeyLimit::new(key, limit.max));
+    }
+    if options == RolloutOptions::default() {
+        return Ok(None);
+    }
+    if state.feature_level() < FeatureLevel::SCHEDULES_ROLLOUTS {
+        let reason = "has runbooks, key_limits or wait_for_release, which need all members and \
+                      conductors upgraded";
+        return Err(Invalid::new("spec", "", reason).into());
+    }
+    Ok(Some(Box::new(options)))
+}
+
+/// Gives each pending node of a plan its drift as the reason.
+pub(super) fn add_drift(state: &State, options: &RolloutOptions, nodes: &mut [v1::RolloutNode]) {
+    let baselines: Vec<_> = options.runbooks.iter().map(|it| Baseline::of(&it.steps)).collect();
+    for planned in nodes.iter_mut().filter(|it| it.reason.is_empty()) {
+        let Some(node) = planned.node_id.parse().ok().and_then(|id| state.node(id)) else {
+            continue;
+        };
+        let Some(baseline) = options.runbook_of(node).map(|it| &baselines[it]) else { continue };
+        let values = state.firmware_values(node.id);
+        if values.is_none() && !baseline.is_empty() {
+            "its firmware has not been read".clone_into(&mut planned.reason);
+            continue;
+        }
+        let differences = baseline.differences(values);
+        let named = differences.iter().take(DIFFERENCES_MAX).map(ToString::to_string);
+        let rest = differences.len().saturating_sub(DIFFERENCES_MAX);
+        let more = (rest > 0).then(|| format!("{rest} more"));
+        planned.reason = Vec::from_iter(named.chain(more)).join("; ");
+    }
+}

@@ -1,0 +1,116 @@
+//! The warnings of a rollout's plan.
+
+use std::collections::BTreeMap;
+
+use bessemer_domain::State;
+use bessemer_domain::model::baseline::Baseline;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{Node, Step, Verb};
+use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::rollout::{KeyLimit, RolloutOptions, RolloutSpec};
+use bessemer_domain::model::selector::{Requirement, Selector};
+use bessemer_domain::queries::mistakes::of_selector;
+
+use crate::operations::deployment::kept;
+use crate::operations::node::mistakes;
+
+/// The most mistakes that a plan names.
+const MISTAKES_MAX: usize = 20;
+
+/// The parts that the nodes of a rollout keep from their deployments, with a count for each.
+pub(super) fn kept_by_rebuilds(
+    state: &State,
+    spec: &RolloutSpec,
+    nodes: &[NodeId],
+    terms: &Terms,
+) -> Vec<String> {
+    const WARNINGS_MAX: usize = 10;
+    let mut groups = BTreeMap::<String, Vec<&Node>>::new();
+    let rebuilt = nodes.iter().filter(|_| spec.verb == Verb::Rebuild);
+    for node in rebuilt.filter_map(|id| state.node(*id)) {
+        // A node whose config drive cannot be merged fails in its turn.
+        let Ok(merged) = state.inherit(node, None, terms, spec.deployment.clone()) else {
+            continue;
+        };
+        for warning in kept::warnings(Some(&spec.deployment), &merged) {
+            groups.entry(warning).or_default().push(node);
+        }
+    }
+    let describe = |(warning, nodes): (&String, &Vec<&Node>)| match nodes.len() {
+        1 => format!("{}: {warning}", nodes[0].label()),
+        count => format!("{} and {} more: {warning}", nodes[0].label(), count - 1),
+    };
+    let mut warnings: Vec<_> = groups.iter().take(WARNINGS_MAX).map(describe).collect();
+    if groups.len() > WARNINGS_MAX {
+        warnings.push("more nodes keep other parts; --dry-run shows them for each node".to_owned());
+    }
+    warnings
+}
+
+/// Warns of the nodes that the rollout deploys although they have an allocation.
+pub(super) fn allocated(state: &State, spec: &RolloutSpec, nodes: &[NodeId]) -> Option<String> {
+    let deployed = nodes.iter().filter(|_| spec.verb == Verb::Deploy);
+    let mut allocated =
+        deployed.filter_map(|id| state.node(*id)).filter_map(|it| Some((it, it.allocation?)));
+    let (node, allocation) = allocated.next()?;
+    let more = match allocated.count() {
+        0 => String::new(),
+        count => format!(", and {count} more nodes have allocations"),
+    };
+    Some(format!(
+        "{} is allocated to {}{more}; the rollout deploys it all the same",
+        node.label(),
+        state.allocation_label(allocation)
+    ))
+}
+
+/// Each mistake in the nodes' settings once, with the first node that has it.
+pub(super) fn mistaken(project: Option<&str>, state: &State, nodes: &[NodeId]) -> Vec<String> {
+    let mut found = BTreeMap::<String, (&Node, usize)>::new();
+    for node in nodes.iter().filter_map(|id| state.node(*id)) {
+        for mistake in mistakes::of_node(project, state, node, &[]) {
+            found.entry(mistake).and_modify(|it| it.1 += 1).or_insert((node, 0));
+        }
+    }
+    let warning = |(mistake, (node, more)): (String, (&Node, usize))| match more {
+        0 => format!("{}: {mistake}", node.label()),
+        _ => format!("{} and {more} more: {mistake}", node.label()),
+    };
+    found.into_iter().take(MISTAKES_MAX).map(warning).collect()
+}
+
+/// Warns of nodes that lack the key of a limit, and of steps that drift does not cover.
+pub(super) fn of_options(state: &State, options: &RolloutOptions, ids: &[NodeId]) -> Vec<String> {
+    let nodes = || ids.iter().filter_map(|id| state.node(*id));
+    let mut warnings = Vec::new();
+    for KeyLimit { key, max, .. } in &options.key_limits {
+        let mut lacking = nodes().filter(|node| state.values_of(key, node).is_empty());
+        let Some(first) = lacking.next() else { continue };
+        let names = match lacking.count() {
+            0 => first.label(),
+            more => format!("{} and {more} more", first.label()),
+        };
+        warnings.push(format!("{names}: no {key}; all such nodes share one limit of {max}"));
+        let mut selector = Selector::default();
+        selector.requirements.push(Requirement::any_of(key.clone(), Vec::new()));
+        warnings.extend(of_selector(&selector, &Vec::from_iter(state.nodes().map(|it| &*it.spec))));
+    }
+    for runbook in &options.runbooks {
+        let name = &runbook.name;
+        let baseline = Baseline::of(&runbook.steps);
+        if !baseline.has_all_versions() {
+            warnings.push(format!(
+                "runbook {name} has an image without `version`, so every node is updated, and \
+                 one that has that version already fails"
+            ));
+        }
+        let plugin = runbook.steps.iter().find(|it| Step::asked_for((*it).clone()).needs_agent());
+        if let Some(step) = plugin.filter(|_| !baseline.is_empty()) {
+            warnings.push(format!(
+                "a node without drift does not run step `{}` of runbook {name}",
+                step.step
+            ));
+        }
+    }
+    warnings
+}
