@@ -34,6 +34,7 @@ KINDS = {
     "Region": "S3 region",
     "Roles": "list of `GROUP:ROLE`",
     "Runbook": "name or id of a runbook",
+    "RunbookList": "list of names or ids of runbooks",
     "Runbooks": "list of `CLASS:RUNBOOK`",
     "Text": "text",
     "Url": "HTTP(S) URL",
