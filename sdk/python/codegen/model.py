@@ -14,7 +14,7 @@ from google.protobuf.message import Message
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 # A client's attribute for a service is plural (`nodes` for NodeService), except for these.
-SINGULAR = {"agent_lookup", "chassis", "cluster", "console", "node_watch", "site"}
+SINGULAR = {"agent_lookup", "chassis", "cluster", "console", "firmware", "node_watch", "site"}
 
 
 @dataclass(frozen=True)
