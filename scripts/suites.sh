@@ -73,6 +73,7 @@ suite vendors full-7 nothing "every BMC operation on recordings of real BMCs" "s
 suite qualify-bmcs full-7 nothing "\`qualify\`: the levels read and boot on recordings of real BMCs" "scripts/rust-tests vendors qualify"
 suite qualify full-7 programs "\`qualify\`: consent, failures and interrupts" "tests/qualify/run consent failures odd-bmc timeout old-mirror interrupts"
 suite qualify-vm full-7 programs "virtual machines: all levels of \`qualify\`" "tests/qualify/run secure-boot bios-by-network proxy-and-console large-sectors"
+suite baselines full-7 programs "firmware drift and rollouts of runbooks on sushy-tools, with a killed leader and conductor" tests/baselines/run
 suite bmc-requests full-7 programs "the Redfish requests of a deployment, beside a real Ironic" tests/ironic/run-bmc-requests
 
 # Booting.

@@ -1,0 +1,1 @@
+"""Tests firmware baselines and rollouts of runbooks against sushy-tools. `run` starts it."""
