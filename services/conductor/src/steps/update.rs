@@ -1,6 +1,7 @@
 //! The step `firmware.update`.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bessemer_domain::Reason;
@@ -55,7 +56,8 @@ pub(super) async fn run(
     let busy_until = Instant::now() + if resume { BUSY_TIMEOUT } else { Duration::ZERO };
     let mut staged = Vec::new();
     for target in &targets {
-        let attempt = async || match install(context, job, &bmc, target).await {
+        let may_be_sent = AtomicBool::new(resume);
+        let attempt = async || match install(context, job, &bmc, target, &may_be_sent).await {
             // A busy BMC may return an error that looks permanent.
             Err(AttemptError::Permanent(failure)) if Instant::now() < busy_until => {
                 Err(AttemptError::Transient(failure.message))
@@ -256,11 +258,13 @@ async fn wait_until_safe(context: &Context, job: &Job, bmc: &Bmc<'_>) -> Result<
     Ok(())
 }
 
+/// `may_be_sent` tells whether an earlier attempt, or a predecessor, may have sent the image.
 async fn install(
     context: &Context,
     job: &Job,
     bmc: &Bmc<'_>,
     target: &Target<'_>,
+    may_be_sent: &AtomicBool,
 ) -> Result<Option<StagedTask>, AttemptError> {
     let FirmwareImage { component, url, .. } = target.image;
     let checksum = target.expected.checksum.as_deref().unwrap_or_default();
@@ -269,6 +273,12 @@ async fn install(
     }
     // An attempt whose response was lost may have started the update.
     check_idle(bmc).await?;
+    if may_be_sent.swap(true, Ordering::Relaxed)
+        && target.expected.version.is_some()
+        && bmc.firmware_version(component).await?.is_some_and(|it| target.expected.is_met_by(&it))
+    {
+        return Ok(None);
+    }
     match bmc.update_firmware(component, url).await? {
         Update::Done => Ok(None),
         Update::Staged(task) => Ok(Some(task)),
