@@ -186,7 +186,7 @@ impl Answer {
         let mut messages: Vec<_> = extended
             .filter_map(|info| info["Message"].as_str().or_else(|| info["MessageId"].as_str()))
             .collect();
-        if messages.is_empty() {
+        if messages.iter().all(|it| it.ends_with(".GeneralError")) {
             messages.extend(error["message"].as_str());
         }
         let words = match messages.as_slice() {

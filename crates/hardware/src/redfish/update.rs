@@ -110,8 +110,7 @@ fn find<'a>(components: &'a [Component], name: &str) -> Option<&'a Component> {
         .or_else(|| components.iter().find(|it| it.name == name))
 }
 
-/// The machine's system, if its BMC has others that an update of `component` could go to, and may
-/// take it as a target.
+/// The machine's system, if its BMC may take that as the target for an update of `component`.
 async fn system_target(
     machine: &Machine,
     action: &Action,
@@ -121,9 +120,7 @@ async fn system_target(
         return Ok(None);
     }
     let own = machine.system().await?.path;
-    let is_needed = action.allows("Targets", &own)
-        && machine.system_paths().await.is_ok_and(|all| all.len() > 1);
-    Ok(is_needed.then_some(own))
+    Ok(action.allows("Targets", &own).then_some(own))
 }
 
 /// Has the BMC fetch and install an image.
@@ -174,19 +171,25 @@ pub(super) async fn fetch(
     {
         body["UpdateComponent"] = (*kind).into();
     }
-    let answer = match system_target(machine, &action, component).await? {
-        Some(system) if body.get("Targets").is_none() => {
-            let mut targeted = body.clone();
-            targeted["Targets"] = json!([system]);
-            Some(service.post(&action.target, &targeted, entitled).await?)
+    let mut other = None;
+    if body.get("Targets").is_none()
+        && let Some(system) = system_target(machine, &action, component).await?
+    {
+        let targeted = other.insert(body.clone());
+        targeted["Targets"] = json!([system]);
+        // Without a target, the image could go to another system of the BMC.
+        if machine.system_paths().await.is_ok_and(|all| all.len() > 1) {
+            std::mem::swap(targeted, &mut body);
         }
-        Some(_) | None => None,
-    };
-    // Some take only components as targets, and do not say so.
-    let answer = match answer.filter(|it| !it.is_bad_request()) {
-        Some(answer) => answer,
-        None => service.post(&action.target, &body, entitled).await?,
-    };
+    }
+    let mut answer = service.post(&action.target, &body, entitled).await?;
+    // Some take only components as targets, and some need a target. Neither says so.
+    if let Some(other) = other.filter(|_| answer.is_bad_request()) {
+        let second = service.post(&action.target, &other, entitled).await?;
+        if other.get("Targets").is_none() || !second.is_bad_request() {
+            answer = second;
+        }
+    }
     Ok(flash::follow(service, &updates, &components, answer)
         .await?
         .map_or(Update::Done, Update::Staged))

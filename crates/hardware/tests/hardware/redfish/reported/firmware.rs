@@ -39,6 +39,19 @@ pub(super) const ROWS: &[Row] = &[
         },
     },
     Row {
+        source: "sushy-tools 2.2.0",
+        behaviour: "a BMC with one system refuses an update without a target",
+        arrange: |bmc| {
+            bmc.has_firmware();
+            let mut refusal = reply(400, &json!({"error": {"message": "Missing Targets."}}));
+            bmc.on("POST", "SimpleUpdate", move |_, _| refusal.take());
+        },
+        calls: &[Call::Update("bios")],
+        is_right: |bmc, outcome| {
+            outcome.is_ok() && bmc.bodies("POST", "SimpleUpdate")[1]["Targets"] == json!([SYSTEM])
+        },
+    },
+    Row {
         source: "sushy 5.14.0",
         behaviour: "a Dell job waits for a restart in the state `UserIntervention`",
         arrange: |bmc| {
