@@ -8,6 +8,7 @@ mod hosts;
 mod images;
 mod network_settings;
 mod outside;
+mod setting_kinds;
 pub mod settings;
 mod tokens;
 

@@ -1,6 +1,6 @@
 //! The value formats of the site's settings for tenant networks.
 
-use super::settings::is_url;
+use super::setting_kinds::is_url;
 use crate::model::network::{Backend, Mode, Switchport, parse_vlans};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
