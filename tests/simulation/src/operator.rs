@@ -6,11 +6,17 @@ use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::RolloutId;
 use bessemer_domain::model::node::{DeploymentSpec, ProvisionState, Verb};
+use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::rollout::{
-    HealthCheck, HealthCheckKind, Limits, Rollout, RolloutSpec, RolloutVerb, Stage, Standing,
+    HealthCheck, HealthCheckKind, KeyLimit, Limits, Rollout, RolloutOptions, RolloutSpec,
+    RolloutVerb, Stage, Standing,
 };
-use bessemer_domain::{CommandBody, State};
+use bessemer_domain::model::selector::NodeKey;
+use bessemer_domain::{CommandBody, FeatureLevel, State};
+use serde_json::json;
 
+use crate::sabotage::Sabotage;
+use crate::user::MODELS;
 use crate::world::World;
 
 impl World {
@@ -34,7 +40,7 @@ impl World {
             HealthCheckKind::CallBack {}
         };
         let check = HealthCheck { kind, limit_seconds: 60 };
-        let spec = RolloutSpec {
+        let mut spec = RolloutSpec {
             name: None,
             verb: if self.exec.chance(40) { Verb::Deploy } else { Verb::Rebuild },
             // A rebuild then keeps the steps that the machine's user chose.
@@ -48,10 +54,49 @@ impl World {
         };
         let rollout = RolloutId::new(self.exec.uuid());
         let nodes = self.machines.iter().map(|machine| machine.node).collect();
+        let mut terms = Terms::default();
+        terms.rollout = self.exec.chance(60).then(|| Box::new(self.any_options()));
+        if terms.rollout.as_ref().is_some_and(|it| !it.runbooks.is_empty()) {
+            spec = RolloutSpec::for_runbooks(None, spec.limits, spec.health_check);
+        }
         let spec = Box::new(spec);
-        let body = CommandBody::CreateRollout { rollout, spec, nodes, image_bytes: None };
+        let body = CommandBody::CreateRollout { rollout, spec, nodes, image_bytes: None }
+            .with_terms(terms, FeatureLevel::SUPPORTED);
         // Rejected if no machine is eligible.
         self.submit(body).await.ok().map(|_| rollout)
+    }
+
+    fn any_options(&self) -> RolloutOptions {
+        let runbook = |name| {
+            let step = ["reboot", "flash_nic"][self.exec.below(2)];
+            let steps = json!([{"step": step, "priority": 50}]);
+            serde_json::from_value(json!({"kind": "runbook", "name": name, "steps": steps})).ok()
+        };
+        let mut options = RolloutOptions::default();
+        if self.exec.chance(50) {
+            options.runbooks = MODELS.into_iter().filter_map(runbook).collect();
+        }
+        let key = if self.is_sabotaged(Sabotage::RolloutIgnoresRacks) { "serial" } else { "rack" };
+        let limit = KeyLimit::new(NodeKey::Extra(key.to_owned()), 1);
+        options.key_limits.extend(self.exec.chance(70).then_some(limit));
+        options.waits_for_release = self.exec.chance(40);
+        options
+    }
+
+    /// The release of a node, mostly of one that waits for it, or the skip of any node.
+    fn any_turn_command(&self, state: &State, rollout: &Rollout) -> Option<CommandBody> {
+        let waiting = state.rollout_turns(rollout.id)?.waiting.iter().copied();
+        let any = self.machines[self.exec.below(self.machines.len())].node;
+        let blocking = rollout.failures.iter().map(|it| it.node).find(|_| self.exec.chance(30));
+        if let Some(node) = blocking.or_else(|| self.exec.chance(5).then_some(any)) {
+            return Some(CommandBody::SkipTurn {
+                rollout: rollout.id,
+                node,
+                reason: "busy".into(),
+            });
+        }
+        let node = waiting.chain([any]).find(|_| self.exec.chance(70))?;
+        Some(CommandBody::ReleaseTurn { rollout: rollout.id, node })
     }
 
     /// Randomly pauses, resumes or aborts a rollout until it has ended.
@@ -64,6 +109,9 @@ impl World {
                 self.submit(body).await.ok();
             }
             if let Some(body) = end_hold(&state, found) {
+                self.submit(body).await.ok();
+            }
+            if let Some(body) = self.any_turn_command(&state, found) {
                 self.submit(body).await.ok();
             }
             let verb = match found.standing {

@@ -30,6 +30,9 @@ const CORRUPT_PERCENT: u32 = 15;
 /// Share of deployments with a requested step, in percent.
 const PLUGIN_STEP_PERCENT: u32 = 30;
 
+/// The traits by which the machines get their runbooks.
+pub(crate) const MODELS: [&str; 2] = ["CUSTOM_SMALL", "CUSTOM_LARGE"];
+
 /// The clients that have finished.
 #[derive(Debug, Default)]
 pub(crate) struct Clients {
@@ -55,7 +58,15 @@ impl World {
         let create = || CommandBody::CreateNode {
             node,
             name: None,
-            spec: Box::new(NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() }),
+            spec: Box::new(NodeSpec {
+                driver: "fake".to_owned(),
+                extra: [("rack", index % 2), ("serial", index)]
+                    .into_iter()
+                    .map(|(key, value)| (key.to_owned(), value.into()))
+                    .collect(),
+                traits: MODELS[index / 2 % MODELS.len()].parse().into_iter().collect(),
+                ..NodeSpec::default()
+            }),
             ports: Vec::new(),
         };
         // No conductor may have registered yet.

@@ -62,6 +62,7 @@ fn every_defect_is_found_by_its_invariant() {
         (Sabotage::ConductorIgnoresLease, &["one_driver"]),
         (Sabotage::ConductorMissesChanges, &["everything_comes_to_rest"]),
         (Sabotage::SnapshotWithoutOutcomes, &["members_agree", "outcomes_once"]),
+        (Sabotage::RolloutIgnoresRacks, &["rollouts_in_bounds"]),
         (Sabotage::MemberLosesEvent, &["history_is_whole"]),
         (Sabotage::MemberVotesWithShortLog, &["members_agree", "outcomes_once"]),
     ];
