@@ -9,6 +9,7 @@ mod ignored;
 mod operations;
 mod qualify;
 mod quirks;
+mod readings;
 mod variants;
 
 use std::fs;
@@ -37,6 +38,11 @@ struct Lab {
 
 impl Lab {
     async fn start(bmcs: Vec<Recorded>) -> Self {
+        Self::with_config(bmcs, "").await
+    }
+
+    /// `more` has further tables of the conductor's configuration.
+    async fn with_config(bmcs: Vec<Recorded>, more: &str) -> Self {
         let ramdisk = tempfile::tempdir().unwrap();
         for architecture in ["", "arm64"] {
             let directory = ramdisk.path().join(architecture);
@@ -47,7 +53,7 @@ impl Lab {
         }
         let (http, https) = (free_port(), free_port());
         let config = format!(
-            "[http]\ninsecure = true\nlisten = \"127.0.0.1:{http}\"\nramdisk_dir = {:?}\n[http.https]\nlisten = \"127.0.0.1:{https}\"\n",
+            "[http]\ninsecure = true\nlisten = \"127.0.0.1:{http}\"\nramdisk_dir = {:?}\n[http.https]\nlisten = \"127.0.0.1:{https}\"\n{more}",
             ramdisk.path()
         );
         let site = Site::with_config(bmcs.len(), config).await;
