@@ -12,7 +12,7 @@ from fleet import LIMIT_SECONDS, MBR, Fleet, SlowImage
 from test_triage import triage
 from test_workflows import deploy_a_selection, enroll_and_delete
 
-PAGES = ["/", "/stuck", "/rollouts", "/images", "/cluster", "/events", "/doctor"]
+PAGES = ["/", "/stuck", "/rollouts", "/firmware", "/images", "/cluster", "/events", "/doctor"]
 expect.set_options(timeout=LIMIT_SECONDS * 1000)
 
 

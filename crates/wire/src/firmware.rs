@@ -76,7 +76,7 @@ fn difference_to_proto(difference: Difference) -> v1::FirmwareDifference {
 pub fn differences_in_words(group: &v1::DriftGroup) -> Vec<String> {
     let is_unread = |it: &v1::FirmwareDifference| it.found.is_none() && it.wanted.is_some();
     if group.differences.len() > 1 && group.differences.iter().all(is_unread) {
-        return vec![format!("{} values are not reported", group.differences.len())];
+        return vec![format!("{} values are unknown", group.differences.len())];
     }
     group.differences.iter().map(|it| it.message.clone()).collect()
 }

@@ -4,8 +4,7 @@ use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, Verb};
 use bessemer_domain::model::rollout::{
-    HealthCheck, HealthCheckKind, KeyLimit, Limits, Rollout, RolloutOptions, RolloutSpec, Stage,
-    Standing,
+    HealthCheck, HealthCheckKind, KeyLimit, Limits, Rollout, RolloutSpec, Schedule, Stage, Standing,
 };
 use bessemer_domain::queries::rollout;
 use bessemer_domain::{Invalid, State};
@@ -44,13 +43,22 @@ pub fn to_proto(state: &State, rollout: &Rollout) -> v1::Rollout {
         version: rollout.version,
     };
     if let Some(turns) = state.rollout_turns(rollout.id) {
-        add_options(&mut message, &turns.schedule.options);
+        add_schedule(&mut message, &turns.schedule, turns.dismissed.len());
+        let warning = |name| format!("runbook {name} has changed; the rollout runs its old steps");
+        let edited = rollout::edited_runbooks(state, rollout);
+        message.status.get_or_insert_default().warnings.extend(edited.map(warning));
     }
     message
 }
 
-/// Adds the options to a rollout's spec.
-pub fn add_options(message: &mut v1::Rollout, options: &RolloutOptions) {
+/// Adds the options to a rollout's spec, and applies their limits to its worst case. `dismissed` is
+/// the number of failed nodes that have given up their places.
+pub fn add_schedule(message: &mut v1::Rollout, schedule: &Schedule, dismissed: usize) {
+    if let Some(most) = schedule.capacity().and_then(|it| u32::try_from(it + dismissed).ok()) {
+        let status = message.status.get_or_insert_default();
+        status.failed_max = status.failed_max.min(most);
+    }
+    let options = &schedule.options;
     let limit = |it: &KeyLimit| message!(v1::KeyLimit { key: it.key.to_string(), max: it.max });
     let spec = message.spec.get_or_insert_default();
     spec.runbooks = options.runbooks.iter().map(|it| it.name.to_string()).collect();
@@ -134,8 +142,11 @@ pub fn turn_to_proto(
     item: (NodeId, Stage, &str),
 ) -> v1::RolloutNode {
     let mut node = node_to_proto(state, item);
-    if state.rollout_turns(rollout.id).is_some_and(|turns| turns.awaits_release(item.0)) {
+    let Some(turns) = state.rollout_turns(rollout.id) else { return node };
+    if turns.awaits_release(item.0) {
         "waiting".clone_into(&mut node.state);
+    } else if turns.dismissed.contains(&item.0) {
+        node.reason += " (its place is free again)";
     } else if item.1 == Stage::Deploying && rollout.spec.runs_runbooks() {
         "running".clone_into(&mut node.state);
     }

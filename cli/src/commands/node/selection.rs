@@ -72,6 +72,10 @@ impl Selection {
         self.dry_run
     }
 
+    pub(crate) const fn selector(&self) -> Option<&Selector> {
+        self.select.as_ref()
+    }
+
     /// The only named node. `None` for a range, several names or `--select`.
     pub(super) fn single(&self) -> Option<&str> {
         match &self.nodes[..] {

@@ -4,13 +4,14 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bessemer_client::Error;
-use bessemer_domain::model::selector::NodeKey;
+use bessemer_domain::model::baseline::Drift;
+use bessemer_domain::model::selector::{Field, NodeKey, Selector};
 use bessemer_domain::{FeatureLevel, Invalid};
 use bessemer_proto::message;
 use bessemer_proto::v1::health_check::{CallBack, Kind};
 use bessemer_proto::v1::{
-    CreateRolloutRequest, GetRolloutRequest, HealthCheck, KeyLimit, Rollout, RolloutNode,
-    RolloutSpec,
+    CreateRolloutRequest, GetFleetFirmwareRequest, GetRolloutRequest, HealthCheck, KeyLimit,
+    Rollout, RolloutNode, RolloutSpec,
 };
 
 use super::{follow, label, status, view};
@@ -161,6 +162,36 @@ impl RolloutArguments {
         Ok(())
     }
 
+    /// Whether a selector by drift matches no node because the others are at their baselines. An
+    /// empty match for another reason, such as a missing baseline, remains an error.
+    pub(super) async fn has_nothing_to_do(&self, session: &Session) -> Result<bool, Failure> {
+        let selector = self.selection.selector().filter(|it| it.mentions(Field::Drift));
+        let Some(selector) = selector.filter(|_| !self.runbooks.is_empty()) else {
+            return Ok(false);
+        };
+        let report = async |selector: &Selector| {
+            let request = message!(GetFleetFirmwareRequest { selector: selector.to_string() });
+            session.client.get_fleet_firmware(request).await.map(|it| it.models)
+        };
+        if !report(selector).await?.is_empty() {
+            return Ok(false);
+        }
+        let mut others = selector.clone();
+        others.requirements.retain(|it| it.key != NodeKey::Field(Field::Drift));
+        let groups: Vec<_> = report(&others).await?.into_iter().flat_map(|it| it.groups).collect();
+        let count = |drift: Drift| -> usize {
+            groups.iter().filter(|it| it.drift == drift.as_str()).map(|it| it.nodes.len()).sum()
+        };
+        let is_done = count(Drift::Equal) > 0 && count(Drift::Different) == 0;
+        if is_done {
+            let [equal, unknown] = [Drift::Equal, Drift::Unknown].map(count);
+            eprintln!(
+                "note: nothing to do; the drift is equal on {equal}, and unknown on {unknown}"
+            );
+        }
+        Ok(is_done)
+    }
+
     /// The request, without a command id.
     pub(super) async fn request(&self, session: &Session) -> Result<CreateRolloutRequest, Failure> {
         self.check(session).await?;
@@ -290,6 +321,9 @@ impl Apply {
 
     /// Shows the plan, and starts the rollout unless this is a dry run.
     async fn start(&self, session: &Session) -> Result<Option<Rollout>, Failure> {
+        if self.asked.has_nothing_to_do(session).await? {
+            return Ok(None);
+        }
         let command_id = self.mutation.command_id();
         let mut request = CreateRolloutRequest { command_id, ..self.asked.request(session).await? };
         let plan = session.client.plan_rollout(request.clone()).await.map_err(with_options)?;

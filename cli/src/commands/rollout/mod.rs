@@ -125,6 +125,7 @@ impl RolloutCommand {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let client = &session.client;
         let steered = match self {
+            Self::Plan(asked) if asked.has_nothing_to_do(session).await? => return Ok(()),
             Self::Plan(asked) => {
                 let plan = client.plan_rollout(asked.request(session).await?).await?;
                 return view::show_plan(session.format, &plan);
@@ -134,7 +135,9 @@ impl RolloutCommand {
                 return follow::until_ended(session, &rollout, &wait).await;
             }
             Self::Status(Status { rollout, .. }) => {
-                return view::show(session.format, &read(session, &rollout).await?);
+                let rollout = read(session, &rollout).await?;
+                view::warn_of_runbooks(&rollout);
+                return view::show(session.format, &rollout);
             }
             Self::List => {
                 let list = client.list_rollouts(ListRolloutsRequest::default()).await?;
@@ -156,6 +159,7 @@ impl RolloutCommand {
             Self::Resume(steer) => client.resume_rollout(steer.request()).await?,
             Self::Abort(steer) => client.abort_rollout(steer.request()).await?,
         };
+        view::warn_of_runbooks(&steered);
         if !session.format.is_prose() {
             return session.format.show(&steered, &view::ROLLOUTS);
         }

@@ -118,6 +118,13 @@ pub(super) fn warn(plan: &Rollout) {
     }
 }
 
+/// A running rollout of runbooks warns if one of them has changed.
+pub(super) fn warn_of_runbooks(rollout: &Rollout) {
+    if !spec(rollout).runbooks.is_empty() {
+        warn(rollout);
+    }
+}
+
 /// Prints a plan's nodes, pace and worst case.
 pub(super) fn show_plan(format: Format, plan: &Rollout) -> Result<(), Failure> {
     warn(plan);
@@ -141,6 +148,7 @@ fn plan_fields(plan: &Rollout) -> Vec<(&'static str, String)> {
     let each = if runbooks.is_empty() { "" } else { " of each model" };
     let pace =
         format!("{canary}{each} first; then one more than have succeeded, up to {max_in_flight}");
+    let fail = if status.failed_max == 1 { "machine fails" } else { "machines fail" };
     let done = match (health, runbooks.is_empty()) {
         (health, true) => health.unwrap_or_else(|| "`active`".to_owned()),
         (None, false) => "its steps have succeeded, and its versions are read back".to_owned(),
@@ -155,7 +163,7 @@ fn plan_fields(plan: &Rollout) -> Vec<(&'static str, String)> {
             "Stops when",
             format!("one of the first {canary}{each} fails, or more than {percent} % of all"),
         ),
-        ("At worst", format!("{} machines fail before it has stopped", status.failed_max)),
+        ("At worst", format!("{} {fail} before it has stopped", status.failed_max)),
     ]
 }
 

@@ -60,7 +60,7 @@ impl fmt::Display for Difference {
         let name = self.item.name();
         match (&self.wanted, &self.found) {
             (Some(wanted), Some(found)) => write!(f, "{name} is {found}, not {wanted}"),
-            (Some(wanted), None) => write!(f, "{name} is not reported, and should be {wanted}"),
+            (Some(wanted), None) => write!(f, "{name} is unknown, and should be {wanted}"),
             (None, _) => write!(f, "the image for {name} has no `version`"),
         }
     }
@@ -135,6 +135,13 @@ impl Baseline {
     pub fn drift(&self, values: Option<FirmwareValues<'_>>) -> Drift {
         let all = self.wanted.iter().map(|(item, wanted)| compare(item, wanted, values).0);
         all.min().unwrap_or(Drift::Unknown)
+    }
+
+    pub(crate) fn different_versions(&self, values: Option<FirmwareValues<'_>>) -> usize {
+        let versions = self.wanted.iter().filter(|it| matches!(it.0, FirmwareItem::Component(_)));
+        versions
+            .filter(|(item, wanted)| compare(item, wanted, values).0 == Drift::Different)
+            .count()
     }
 
     /// The values that are different or unknown, in the runbook's order.

@@ -22,6 +22,16 @@ pub fn due_checks<'a>(
     )
 }
 
+/// The names of the runbooks whose steps have been edited since the rollout copied them.
+pub fn edited_runbooks<'a>(state: &'a State, rollout: &Rollout) -> impl Iterator<Item = &'a str> {
+    let turns = state.rollout_turns(rollout.id).filter(|_| !rollout.standing.is_final());
+    let copies = turns.into_iter().flat_map(|it| &it.schedule.options.runbooks);
+    let edited = copies.filter(|copy| {
+        state.runbook(copy.name.as_str()).is_some_and(|it| it.spec.steps != copy.steps)
+    });
+    edited.map(|it| it.name.as_str())
+}
+
 fn releases(state: &State, rollout: &Rollout) -> Option<String> {
     let turns = state.rollout_turns(rollout.id)?;
     let mut waiting = turns.waiting.iter().filter(|it| turns.awaits_release(**it));

@@ -14,10 +14,10 @@ use bessemer_domain::model::rollout::{
 use bessemer_domain::{CommandBody, Outcome};
 use serde_json::{Value, json};
 
-use crate::baselines::{give_trait, reading, runbook, sync, update};
+use crate::baselines::{give_trait, reading, runbook, setting, sync, update};
 use crate::rollout_schedules::{self, per_rack, picture, release, skip, standing};
 use crate::rollouts::{checked, fail, fleet, id, spec, steer};
-use crate::world::World;
+use crate::world::{World, requested};
 
 const NAME: &str = "CUSTOM_BASELINE";
 
@@ -46,8 +46,20 @@ fn order(world: &mut World, node: NodeId, verb: ProvisionVerb) {
     world.settle();
 }
 
+fn power(world: &mut World, target: PowerTarget) {
+    world.expect(CommandBody::SetPower {
+        node: world.subject,
+        expected_version: None,
+        target,
+        limit_seconds: None,
+        boot_device: None,
+    });
+    world.settle();
+}
+
 fn deploy(world: &mut World, node: NodeId) {
     order(world, node, ProvisionVerb::Deploy(Box::new(spec(1, 1, 0).deployment)));
+    power(world, PowerTarget::On);
 }
 
 fn create(world: &mut World, like: RolloutSpec, steps: &[Value], nodes: &[NodeId]) -> Outcome {
@@ -104,14 +116,7 @@ fn each_node_gets_the_order_for_its_state_and_returns_to_that_state() {
     order(&mut world, nodes[1], ProvisionVerb::Manage);
     world.subject = nodes[2];
     world.update(FieldChange::AutomatedClean(Some(true))).unwrap();
-    world.expect(CommandBody::SetPower {
-        node: nodes[2],
-        expected_version: None,
-        target: PowerTarget::Off,
-        limit_seconds: None,
-        boot_device: None,
-    });
-    world.settle();
+    power(&mut world, PowerTarget::Off);
 
     create(&mut world, spec(3, 3, 0), &to_version_2(), &nodes).unwrap();
     let expected = [
@@ -142,6 +147,50 @@ fn each_model_has_its_own_canary() {
     fail(&mut world, nodes[3]);
     let Standing::Stopped(reason) = standing(&world) else { panic!("{:?}", standing(&world)) };
     assert!(reason.starts_with("the canary failed; the last one, m3"), "{reason}");
+}
+
+#[test]
+fn canary_is_a_node_that_needs_the_image() {
+    let (mut world, nodes) = models(&["a"; 3]);
+    sync(&mut world, nodes[0], reading("2.0", &json!({"Turbo": "Off"})));
+    let steps = [update("bios", Some("2.0")), setting("Turbo", json!("On"))];
+    create(&mut world, spec(1, 10, 0), &steps, &nodes).unwrap();
+    assert_eq!(picture(&world, &nodes), ".>.");
+}
+
+#[test]
+fn node_that_has_failed_before_takes_its_place_in_a_limit_first() {
+    let (mut world, nodes) = models(&["a"; 2]);
+    deploy(&mut world, nodes[1]);
+    world.verb(ProvisionVerb::Service(vec![requested("reboot", 50)])).unwrap();
+    fail(&mut world, nodes[1]);
+    let mut options = per_rack(1, false);
+    options.runbooks.push(runbook(NAME, &to_version_2()));
+    let spec = RolloutSpec::for_runbooks(None, spec(1, 5, 100).limits, None);
+    rollout_schedules::create(&mut world, spec, options, &nodes).unwrap();
+    assert_eq!(picture(&world, &nodes), ".>");
+    assert_eq!(world.state.rollout_turns(id(1)).unwrap().schedule.capacity(), Some(1));
+}
+
+#[test]
+fn deployed_machine_that_was_off_ends_off_and_needs_no_health_check() {
+    let (mut world, nodes) = models(&["a"]);
+    deploy(&mut world, nodes[0]);
+    power(&mut world, PowerTarget::Off);
+    let spec = checked(HealthCheckKind::CallBack {}, spec(1, 1, 0));
+    create(&mut world, spec, &to_version_2(), &nodes).unwrap();
+    flash(&mut world, nodes[0], Flash::Verified, "2.0");
+    assert_eq!(picture(&world, &nodes), "d");
+    assert_eq!(world.node().power.state, Some(PowerState::Off));
+}
+
+#[test]
+fn machine_with_disable_power_off_stays_on() {
+    let (mut world, nodes) = models(&["a"]);
+    power(&mut world, PowerTarget::Off);
+    world.update(FieldChange::DisablePowerOff(true)).unwrap();
+    create(&mut world, spec(1, 1, 0), &to_version_2(), &nodes).unwrap();
+    assert_eq!(world.node().plan.as_ref().unwrap().steps.len(), 1);
 }
 
 #[test]

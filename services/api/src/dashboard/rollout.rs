@@ -237,6 +237,7 @@ fn head(rollout: &v1::Rollout, status: &v1::RolloutStatus, may_act: bool) -> Mar
             }
         }
         @if !status.reason.is_empty() { div.panel.problem { p { b { "Stopped: " } (status.reason) } } }
+        @for warning in &status.warnings { p.note { "Warning: " (warning) } }
         @if let Some(wait) = &status.waiting_on {
             section.panel.waiting { h2 { "Waiting for " (wait.what) } p.note { "for " (layout::lasting(wait.since.as_ref())) } }
         }

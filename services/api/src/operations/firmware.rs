@@ -54,7 +54,7 @@ pub(crate) fn fleet_firmware(
     };
     let runbook = match request.runbook.as_str() {
         "" => None,
-        name => Some(state.runbook(name).ok_or_else(|| ApiError::not_found("template", name))?),
+        name => Some(state.runbook(name).ok_or_else(|| ApiError::not_found("runbook", name))?),
     };
     if runbook.is_some_and(|it| state.baseline(it).is_none()) {
         let reason = "names no firmware version and no BIOS setting, so nothing can be compared";

@@ -15,7 +15,8 @@ const LIMIT: Duration = Duration::from_secs(120);
 /// An HTML injection payload.
 const HOSTILE: &str = "</td><script>alert(1)</script><img src=x onerror=alert(1)>";
 
-const PAGES: [&str; 7] = ["/", "/doctor", "/stuck", "/rollouts", "/images", "/cluster", "/events"];
+const PAGES: [&str; 8] =
+    ["/", "/doctor", "/stuck", "/rollouts", "/firmware", "/images", "/cluster", "/events"];
 
 fn browser() -> Client {
     bessemer_runtime::install_tls_provider();

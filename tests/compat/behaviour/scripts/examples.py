@@ -126,6 +126,7 @@ def programs(lab: Lab) -> None:
         run_program(lab, "verify_history.py", API, f"{lab.dir}/verified-tip", nodes="m1")
 
     known = {"deploy.py", "deploy_with_openstacksdk.py", "subscribe.py", "controller.py", "verify_history.py"}
+    known.add("orchestrator.py")  # It has a part in baselines.py.
     if unknown := {program.name for program in EXAMPLES.glob("*.py")} - known:
         raise RuntimeError(f"run these examples too: {unknown}")
 

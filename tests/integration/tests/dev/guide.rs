@@ -44,6 +44,7 @@ const GUIDE_PAGES: &[&str] = &[
     "reference/deploy-interfaces.md",
     "guides/cleaning.md",
     "guides/raid-and-firmware.md",
+    "guides/firmware-baselines.md",
     "guides/rescue-and-service.md",
     "guides/steps-and-templates.md",
     "guides/power-and-console.md",

@@ -16,7 +16,7 @@ pub(super) async fn with_machines() -> (Dev, TempDir, String) {
 }
 
 /// Both streams.
-async fn text(dev: &Dev, line: &str) -> String {
+pub(super) async fn text(dev: &Dev, line: &str) -> String {
     let output = dev.bessemer(line).await;
     said(&output) + &String::from_utf8_lossy(&output.stdout)
 }

@@ -1,7 +1,7 @@
 //! The options of a rollout beyond its spec, and the groups into which they divide its nodes.
 //! The names are stored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdSet;
@@ -124,6 +124,16 @@ pub struct Group {
 impl Schedule {
     pub(crate) fn group_of(&self, node: NodeId) -> Option<&Group> {
         self.groups.get(*self.nodes.get(&node)?)
+    }
+
+    /// The most nodes that the limits for keys let be busy or failed; `None` if there are none.
+    #[must_use]
+    pub fn capacity(&self) -> Option<usize> {
+        let values: BTreeSet<_> = self.groups.iter().flat_map(|it| &it.values).collect();
+        let places = |(index, limit): (usize, &KeyLimit)| {
+            values.iter().filter(|it| it.0 == index).count() * limit.max as usize
+        };
+        self.options.key_limits.iter().enumerate().map(places).min()
     }
 
     /// The node's runbook, if the rollout has any.

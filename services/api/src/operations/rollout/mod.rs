@@ -6,7 +6,7 @@ mod warnings;
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::machine::rules::rollout::stages;
+use bessemer_domain::machine::rules::rollout::{schedule, stages};
 use bessemer_domain::model::ids::{CommandId, NodeId, NodeName, RolloutId};
 use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, Verb};
 use bessemer_domain::model::order::{Part, Terms};
@@ -166,7 +166,8 @@ impl Api {
         let planned = Rollout::new(id, spec, plan, caller.actor, now());
         let mut message = rollout::whole_to_proto(&state, &planned);
         if let Some(options) = &terms.rollout {
-            rollout::add_options(&mut message, options);
+            let schedule = schedule::of(&state, &planned.spec, options, &planned.plan.nodes);
+            rollout::add_schedule(&mut message, &schedule, 0);
             options::add_drift(&state, options, &mut message.status.get_or_insert_default().nodes);
         }
         // A plan is not a rollout yet, so it has no id, state or wait.
@@ -301,7 +302,13 @@ impl Api {
         verb: RolloutVerb,
     ) -> Result<v1::Rollout, ApiError> {
         let (caller, request) = requester.identify(operation, request)?;
-        let look = |state: &State| find(state, &request.rollout).map(|found| found.id);
+        let look = |state: &State| {
+            let found = find(state, &request.rollout)?;
+            if verb == RolloutVerb::Resume {
+                options::check_resume(state, found)?;
+            }
+            Ok::<_, ApiError>(found.id)
+        };
         let rollout = self.look(Freshness::Latest, look).await??;
         self.submit(caller, CommandBody::SteerRollout { rollout, verb }).await?;
         self.committed_rollout(rollout)

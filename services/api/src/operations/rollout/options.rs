@@ -1,7 +1,8 @@
 //! The runbooks, the limits for keys and the wait for releases of a rollout request.
 
 use bessemer_domain::model::baseline::Baseline;
-use bessemer_domain::model::rollout::{KeyLimit, RolloutOptions};
+use bessemer_domain::model::rollout::{KeyLimit, Rollout, RolloutOptions, Standing};
+use bessemer_domain::queries::rollout::edited_runbooks;
 use bessemer_domain::{FeatureLevel, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::ApiError;
@@ -18,7 +19,7 @@ pub(super) fn from_proto(
     let mut options = RolloutOptions::default();
     options.waits_for_release = spec.wait_for_release;
     for name in &spec.runbooks {
-        let runbook = state.runbook(name).ok_or_else(|| ApiError::not_found("template", name))?;
+        let runbook = state.runbook(name).ok_or_else(|| ApiError::not_found("runbook", name))?;
         options.runbooks.push(runbook.spec.clone());
     }
     for limit in &spec.key_limits {
@@ -34,6 +35,20 @@ pub(super) fn from_proto(
         return Err(Invalid::new("spec", "", reason).into());
     }
     Ok(Some(Box::new(options)))
+}
+
+/// A runbook that was edited after a failure is most likely a correction, and a resume would send
+/// the faulty image to the next machine.
+pub(super) fn check_resume(state: &State, rollout: &Rollout) -> Result<(), Invalid> {
+    let is_stopped = matches!(rollout.standing, Standing::Stopped(_));
+    let Some(name) = edited_runbooks(state, rollout).next().filter(|_| is_stopped) else {
+        return Ok(());
+    };
+    let reason = format!(
+        "has stopped, and would resume with the steps that runbook {name} had before it was \
+         changed; abort it, and start another"
+    );
+    Err(Invalid::new("rollout", &rollout.label(), reason))
 }
 
 /// Gives each pending node of a plan its drift as the reason.

@@ -1,16 +1,18 @@
 //! The warnings of a rollout's plan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_domain::State;
+use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::baseline::Baseline;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{Node, Step, Verb};
 use bessemer_domain::model::order::Terms;
-use bessemer_domain::model::rollout::{KeyLimit, RolloutOptions, RolloutSpec};
+use bessemer_domain::model::rollout::{KeyLimit, RolloutOptions, RolloutSpec, Stage};
 use bessemer_domain::model::selector::{Requirement, Selector};
 use bessemer_domain::queries::mistakes::of_selector;
 
+use super::newest_first;
 use crate::operations::deployment::kept;
 use crate::operations::node::mistakes;
 
@@ -79,22 +81,60 @@ pub(super) fn mistaken(project: Option<&str>, state: &State, nodes: &[NodeId]) -
     found.into_iter().take(MISTAKES_MAX).map(warning).collect()
 }
 
-/// Warns of nodes that lack the key of a limit, and of steps that drift does not cover.
+/// The first node, and the number of the others.
+fn some_of<'a>(mut nodes: impl Iterator<Item = &'a Node>) -> Option<String> {
+    let first = nodes.next()?.label();
+    Some(match nodes.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    })
+}
+
+/// The nodes outside of a plan that may be down during it: those whose last turn in a rollout has
+/// failed, and those that another rollout has yet to finish.
+fn maybe_down(state: &State, planned: &[NodeId]) -> BTreeSet<NodeId> {
+    let mut nodes = BTreeSet::new();
+    for rollout in newest_first(state).into_iter().rev() {
+        let dismissed = state.rollout_turns(rollout.id).map(|it| &it.dismissed);
+        for (node, stage, _) in stages(state, rollout) {
+            match stage {
+                Stage::Skipped => false,
+                Stage::Pending if rollout.standing.is_final() => false,
+                Stage::Succeeded => nodes.remove(&node),
+                _ if dismissed.is_some_and(|it| it.contains(&node)) => nodes.remove(&node),
+                _ => nodes.insert(node),
+            };
+        }
+    }
+    &nodes - &planned.iter().copied().collect()
+}
+
+/// Warns of the nodes that a limit does not cover as expected, and of steps that drift does not.
 pub(super) fn of_options(state: &State, options: &RolloutOptions, ids: &[NodeId]) -> Vec<String> {
     let nodes = || ids.iter().filter_map(|id| state.node(*id));
     let mut warnings = Vec::new();
     for KeyLimit { key, max, .. } in &options.key_limits {
-        let mut lacking = nodes().filter(|node| state.values_of(key, node).is_empty());
-        let Some(first) = lacking.next() else { continue };
-        let names = match lacking.count() {
-            0 => first.label(),
-            more => format!("{} and {more} more", first.label()),
-        };
-        warnings.push(format!("{names}: no {key}; all such nodes share one limit of {max}"));
-        let mut selector = Selector::default();
-        selector.requirements.push(Requirement::any_of(key.clone(), Vec::new()));
-        warnings.extend(of_selector(&selector, &Vec::from_iter(state.nodes().map(|it| &*it.spec))));
+        if let Some(names) = some_of(nodes().filter(|it| state.values_of(key, it).is_empty())) {
+            warnings.push(format!("{names}: no {key}; all such nodes share one limit of {max}"));
+            let mut selector = Selector::default();
+            selector.requirements.push(Requirement::any_of(key.clone(), Vec::new()));
+            let specs: Vec<_> = state.nodes().map(|it| &*it.spec).collect();
+            warnings.extend(of_selector(&selector, &specs));
+        }
+        let values: BTreeSet<_> = nodes().flat_map(|it| state.values_of(key, it)).collect();
+        let others = maybe_down(state, ids).into_iter().filter_map(|id| state.node(id));
+        let near =
+            others.filter(|it| state.values_of(key, it).iter().any(|it| values.contains(it)));
+        warnings.extend(some_of(near).map(|names| {
+            format!(
+                "{names}: failed in another rollout, or still part of one; the limit for {key} \
+                 counts only this rollout's nodes, so more can be down at once"
+            )
+        }));
     }
+    let protected = nodes().filter(|it| it.spec.protected.is_some());
+    let protected = some_of(protected).filter(|_| !options.runbooks.is_empty());
+    warnings.extend(protected.map(|it| format!("{it}: protected, and restarted all the same")));
     for runbook in &options.runbooks {
         let name = &runbook.name;
         let baseline = Baseline::of(&runbook.steps);

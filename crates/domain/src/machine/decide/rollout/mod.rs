@@ -3,6 +3,7 @@
 pub(crate) mod runbook;
 mod turns;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -130,6 +131,16 @@ pub(crate) fn plan(
             Ok(()) => plan.nodes.push(*id),
             Err(reason) => plan.skipped.push(NotDeployed { node: *id, reason }),
         }
+    }
+    // A canary should try every image, and a failed machine takes its place in a limit before a
+    // healthy one is put at risk.
+    if let Some(options) = &terms.rollout {
+        plan.nodes.sort_by_cached_key(|id| {
+            let node = state.node(*id)?;
+            let images = runbooks.as_ref().map(|it| it.images_needed(state, node));
+            let is_down = node.provision.state.is_failure() && !options.key_limits.is_empty();
+            Some(Reverse((images, is_down)))
+        });
     }
     Ok(plan)
 }

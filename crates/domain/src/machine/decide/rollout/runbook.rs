@@ -1,14 +1,13 @@
 //! A node's turn in a rollout of runbooks.
 //!
 //! - A deployed node gets a service. A free one gets a manual cleaning, and returns to its state.
+//!   A machine that was off is powered off again.
 //! - A node that has no drift, or cannot take the order when its turn comes, is skipped.
 //! - A turn succeeds if its plan does, every update was read back, and no value differs.
 //! - A turn that has not restarted the machine had nothing to change. It counts as skipped, because
 //!   it proves nothing as a canary.
 //!
 //! The reasons are stored format.
-
-use uuid::Uuid;
 
 use super::stored_text;
 use crate::machine::decide::decision::Decision;
@@ -18,8 +17,8 @@ use crate::model::baseline::{Baseline, Drift};
 use crate::model::ids::{NodeId, PlanId, RolloutId};
 use crate::model::json::JsonMap;
 use crate::model::node::{
-    Node, Plan, PowerState, Provision, ProvisionState, RequestedStep, Step, StepStatus, Trigger,
-    Verb,
+    Node, Plan, PowerState, Provision, ProvisionState, RequestedStep, Step, StepKind, StepStatus,
+    Trigger, Verb,
 };
 use crate::model::observation::NOT_VERIFIED;
 use crate::model::operation::OperationKind;
@@ -54,8 +53,13 @@ impl<'a> Runbooks<'a> {
     /// The reason to skip the node, if it has one now.
     pub(super) fn check(&self, state: &State, node: &Node) -> Result<(), String> {
         let (runbook, baseline) = self.of(node)?;
-        let origin = (PlanId::new(Uuid::nil()), RolloutId::new(Uuid::nil()));
-        order(state, origin, node, runbook, baseline).map(drop)
+        verb_for(state, node, runbook, baseline).map(drop)
+    }
+
+    /// The number of the node's components that are known to need an image.
+    pub(super) fn images_needed(&self, state: &State, node: &Node) -> usize {
+        let values = state.firmware_values(node.id);
+        self.of(node).map_or(0, |(_, baseline)| baseline.different_versions(values))
     }
 }
 
@@ -75,6 +79,36 @@ pub(super) fn begin(
     }
 }
 
+/// The order that the node can take now, or the reason to skip it.
+fn verb_for(
+    state: &State,
+    node: &Node,
+    runbook: &TemplateSpec,
+    baseline: &Baseline,
+) -> Result<Verb, String> {
+    use ProvisionState::{Active, Available, Manageable, ServiceFailed};
+    if baseline.drift(state.firmware_values(node.id)) == Drift::Equal {
+        return Err(NO_DRIFT.to_owned());
+    }
+    state.check_controlled(node).map_err(|it| stored_text(&it.rejection))?;
+    let at = node.provision.state;
+    let verb = if [Active, ServiceFailed].contains(&at) {
+        Verb::Service
+    } else if at == Available && node.allocation.is_some() {
+        return Err("is allocated, and may be deployed at any moment".to_owned());
+    } else if [Available, Manageable].contains(&at) {
+        Verb::Clean
+    } else {
+        return Err(format!("is `{at}`"));
+    };
+    if node.maintenance.is_some() {
+        return Err("is in maintenance".to_owned());
+    }
+    let enabled = |step: &RequestedStep| node.spec.check_enabled(step.by_interface().0);
+    runbook.steps.iter().try_for_each(enabled).map_err(|it| stored_text(&it.into()))?;
+    Ok(verb)
+}
+
 /// The events of the node's order, or the reason to skip it.
 pub(crate) fn order(
     state: &State,
@@ -83,21 +117,23 @@ pub(crate) fn order(
     runbook: &TemplateSpec,
     baseline: &Baseline,
 ) -> Result<Vec<(Subject, Event)>, String> {
-    use ProvisionState::{Active, Available, Manageable, ServiceFailed};
-    if baseline.drift(state.firmware_values(node.id)) == Drift::Equal {
-        return Err(NO_DRIFT.to_owned());
-    }
-    let at = node.provision.state;
-    if at == Available && node.allocation.is_some() {
-        return Err("is allocated, and may be deployed at any moment".to_owned());
-    }
-    state.check_controlled(node).map_err(|it| stored_text(&it.rejection))?;
-    let (verb, events) = if [Active, ServiceFailed].contains(&at) {
-        (Verb::Service, decide_verb(state, id, node, ProvisionVerb::Service(runbook.steps.clone())))
-    } else if [Available, Manageable].contains(&at) {
-        (Verb::Clean, clean(state, id, node, runbook, baseline))
-    } else {
-        return Err(format!("is `{at}`"));
+    let verb = verb_for(state, node, runbook, baseline)?;
+    let mut steps = runbook.steps.clone();
+    // The BMC's steps leave the machine on. Only an expected version shows that its firmware has
+    // finished writing itself. A plan with an agent has its own last steps.
+    let has_agent = steps.iter().any(|it| Step::asked_for(it.clone()).needs_agent());
+    let was_off = node.power.state == Some(PowerState::Off) || node.machine.idle.is_some();
+    let powers_off =
+        was_off && baseline.has_all_versions() && !has_agent && !node.spec.disable_power_off;
+    steps.extend(powers_off.then(|| RequestedStep {
+        step: "power_off".to_owned(),
+        args: JsonMap::new(),
+        priority: 1,
+        limit_seconds: None,
+    }));
+    let events = match verb == Verb::Service {
+        true => decide_verb(state, id, node, ProvisionVerb::Service(steps)),
+        false => clean(state, id, node, steps),
     };
     let mut events = events.map_err(|it| stored_text(&it.rejection))?;
     let kind = OperationKind::Provision(verb);
@@ -112,23 +148,8 @@ fn decide_verb(state: &State, id: PlanId, node: &Node, verb: ProvisionVerb) -> D
 }
 
 /// A manual cleaning whose target is the state that the node has now.
-fn clean(
-    state: &State,
-    id: PlanId,
-    node: &Node,
-    runbook: &TemplateSpec,
-    baseline: &Baseline,
-) -> Decision {
-    let mut steps: Vec<_> = runbook.steps.iter().cloned().map(Step::asked_for).collect();
-    // The BMC's steps leave the machine on. Only an expected version shows that its firmware has
-    // finished writing itself.
-    let was_unused = node.power.state == Some(PowerState::Off) || node.machine.idle.is_some();
-    if was_unused && baseline.has_all_versions() && !steps.iter().any(Step::needs_agent) {
-        let step = "power_off".to_owned();
-        let power_off =
-            RequestedStep { step, args: JsonMap::new(), priority: 1, limit_seconds: None };
-        steps.push(Step::asked_for(power_off));
-    }
+fn clean(state: &State, id: PlanId, node: &Node, steps: Vec<RequestedStep>) -> Decision {
+    let steps = steps.into_iter().map(Step::asked_for).collect();
     let from = node.provision.state;
     let to = ProvisionState::Manageable;
     let managed =
@@ -181,7 +202,10 @@ pub(super) fn end(
     if !baseline.is_empty() && !state.parts(id).firmware.has_restarted && !plan.uses_agent() {
         return Some(Event::RolloutNodeSkipped { node: id, reason: NO_DRIFT.to_owned() });
     }
-    let is_checked = rollout.spec.health_check.is_some() && at == ProvisionState::Active;
+    let stays_off =
+        plan.steps.last().is_some_and(|it| matches!(it.step.kind(), StepKind::PowerOff(_)));
+    let has_system = at == ProvisionState::Active && !stays_off;
+    let is_checked = rollout.spec.health_check.is_some() && has_system;
     (!is_checked).then_some(Event::RolloutNodeEnded { node: id, failure: None })
 }
 

@@ -1,6 +1,6 @@
 //! Decides a rollout's next action, and the stage of each of its nodes.
 
-pub(crate) mod schedule;
+pub mod schedule;
 
 use std::collections::BTreeMap;
 

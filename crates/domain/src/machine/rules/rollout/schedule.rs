@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Next, label_of, reason_to_stop, width};
 use crate::machine::State;
 use crate::model::ids::NodeId;
+use crate::model::node::PowerState;
 use crate::model::rollout::{Group, Rollout, RolloutOptions, RolloutSpec, Schedule, Turns};
 
 /// The most failed nodes that the reason of a stop names.
@@ -29,21 +30,18 @@ fn number<T: Ord>(seen: &mut BTreeMap<T, usize>, value: T) -> usize {
 
 /// Divides the nodes of a new rollout into groups.
 ///
-/// With runbooks, each runbook and model has its own canaries. So do the deployed nodes among them
-/// if there is a health check, which a free node cannot pass for them.
-pub(crate) fn of(
-    state: &State,
-    spec: &RolloutSpec,
-    options: &RolloutOptions,
-    ids: &[NodeId],
-) -> Schedule {
+/// With runbooks, each runbook and model has its own canaries. So do the running systems among
+/// them if there is a health check, which no other node can pass for them.
+#[must_use]
+pub fn of(state: &State, spec: &RolloutSpec, options: &RolloutOptions, ids: &[NodeId]) -> Schedule {
     let mut canaries = BTreeMap::new();
     let mut known_values = BTreeMap::new();
     let mut groups = BTreeMap::new();
     let mut nodes = BTreeMap::new();
     for node in ids.iter().filter_map(|id| state.node(*id)) {
         let runbook = options.runbook_of(node);
-        let is_checked = spec.health_check.is_some() && node.deployment.is_some();
+        let is_running = node.deployment.is_some() && node.power.state != Some(PowerState::Off);
+        let is_checked = spec.health_check.is_some() && is_running;
         let canary = number(&mut canaries, runbook.map(|it| (it, node.model(), is_checked)));
         let mut values = BTreeSet::new();
         for (index, limit) in options.key_limits.iter().enumerate() {
