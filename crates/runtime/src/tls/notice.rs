@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// The time that such a client gets to read the response and to close.
@@ -25,6 +25,8 @@ impl Notice {
     /// Reads the request too: closing with unread data would reset the connection.
     pub(super) async fn send(&self, mut connection: impl AsyncRead + AsyncWrite + Unpin) {
         let respond = async {
+            // A client discards a response that arrives before its request has left.
+            connection.read_u8().await?;
             connection.write_all(self.0.as_bytes()).await?;
             connection.shutdown().await?;
             tokio::io::copy(&mut connection, &mut tokio::io::sink()).await
