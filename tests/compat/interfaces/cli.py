@@ -45,6 +45,7 @@ SAMPLES = (
     "[]",
     "1=127.0.0.1",
     "extra.rack",
+    "extra.rack=1",
 )
 
 # Runs a program, given its name and arguments.
