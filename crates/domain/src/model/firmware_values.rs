@@ -1,7 +1,7 @@
 //! The firmware versions and settings of all machines, as the state keeps them.
 //!
 //! A machine has hundreds of BIOS settings, and nearly all are the same across its model. Machines
-//! with the same setting names therefore share a table, and each keeps only its differences from it.
+//! with the same setting names therefore share a table, and each keeps only its differences.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

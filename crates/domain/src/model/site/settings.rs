@@ -141,7 +141,7 @@ settings! {
     RUNBOOK_TRAITS<bool>: "cleaning.runbook_validate_traits" = "true", Kind::Boolean;
     /// The interval at which conductors read each machine's firmware versions and BIOS settings.
     FIRMWARE_INTERVAL<u64>: "firmware.read_interval_minutes" = OFF, Kind::Number(1, 525_600);
-    /// Runbooks; a node's baseline is the first that suits its traits, or else its cleaning runbook.
+    /// Runbooks; a node's baseline is the first that suits its traits, or else that of cleaning.
     BASELINES<String>: "firmware.baselines" = OFF, Kind::RunbookList;
     /// The deploy interfaces that nodes may use.
     DEPLOY_INTERFACES<String>: "enabled_deploy_interfaces" = "all", Kind::DeployInterfaces;

@@ -1,7 +1,7 @@
 //! Chooses the next node of a rollout that has a schedule.
 //!
-//! A node is *busy* from the moment that its turn comes, through the wait for its release, until its
-//! result. The next node is the first pending one for which all of this holds:
+//! A node is *busy* from the moment that its turn comes, through the wait for its release, until
+//! its result. The next node is the first pending one for which all of this holds:
 //!
 //! 1. Fewer than `max_in_flight` nodes are busy.
 //! 2. The nodes that share its canaries have room, as the nodes of any rollout have.
