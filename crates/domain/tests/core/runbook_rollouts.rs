@@ -73,7 +73,7 @@ fn to_version_2() -> [Value; 1] {
     [update("bios", Some("2.0"))]
 }
 
-/// What a conductor reports about an update.
+/// The result of an update, as a conductor reports it.
 #[derive(Clone, Copy, PartialEq)]
 enum Flash {
     Verified,
