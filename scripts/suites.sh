@@ -113,6 +113,10 @@ suite site-recovery full-14 programs "hosts with systemd: loss, upgrade and rest
 suite helm full-15 programs "the Helm chart on three Kubernetes nodes, and its upgrade; needs cgroup v1" tests/helm/run
 suite compose full-15 programs "the cluster in containers, with faults; needs Docker" "deploy/compose/build --debug && tests/compose/run"
 
+# kexec. Two suites, so that each stays within the time limit of CI.
+suite kexec full-16 programs "virtual machines: kexec into Debian, with each boot loader and layout" "tests/kexec/run grub boot-partition xfs blscfg systemd-boot uki"
+suite kexec-fallback full-16 programs "virtual machines: one firmware boot after a refused or silent kexec" "tests/kexec/run refused-kernel unknown-variable silent-system killed-conductor"
+
 suite quick part nothing "the part of \`rust\` that needs no cluster and no other program" "scripts/rust-tests quick"
 suite firmware part programs "virtual machine: the deploy ISO by BIOS and UEFI" "tests/e2e-vm/run firmware"
 suite bios part programs "virtual machine: an MBR image" "tests/e2e-vm/run bios"

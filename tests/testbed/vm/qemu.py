@@ -79,6 +79,9 @@ class Machine:
         if self._process:
             kill(self._process)
 
+    def is_running(self) -> bool:
+        return self._process is not None and self._process.poll() is None
+
     def console(self) -> str:
         return self._console.read_text(errors="replace")
 

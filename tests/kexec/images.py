@@ -1,0 +1,33 @@
+"""Builds the Debian images, and keeps them for later runs."""
+
+import fcntl
+import hashlib
+from pathlib import Path
+
+from testbed.cluster import REPOSITORY, TARGET
+from testbed.processes import run
+from testbed.vm.ramdisks import BUILD_SECONDS
+
+HERE = Path(__file__).resolve().parent
+CACHE = (TARGET / "kexec").resolve()
+ROOT_INPUTS = [HERE / "build-root"]
+IMAGE_INPUTS = [*ROOT_INPUTS, HERE / "build-image", HERE / "blscfg.cfg", REPOSITORY / "deploy/ramdisk/mkuki"]
+
+
+def image(layout: str) -> Path:
+    """Returns the image with a layout of `build-image`. Newer packages do not cause a build."""
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with open(CACHE / "lock", "a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        archive = _cached("root.tar", ROOT_INPUTS, HERE / "build-root")
+        return _cached(f"{layout}.qcow2", IMAGE_INPUTS, HERE / "build-image", archive, layout)
+
+
+def _cached(name: str, inputs: list[Path], *command: str | Path) -> Path:
+    digest = hashlib.sha256(b"".join(it.read_bytes() for it in inputs)).hexdigest()[:16]
+    path = CACHE / f"{digest}.{name}"
+    if not path.exists():
+        for outdated in CACHE.glob(f"*.{name}"):
+            outdated.unlink()
+        run(*command, path, seconds=BUILD_SECONDS)
+    return path
