@@ -19,6 +19,8 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "HandOverNodesResponse",
     "HandedOverNode",
     "KeyLimit",
+    "LoadKernelTask",
+    "LoadKernelReport",
     "RolloutNodeRequest",
     "SelectNodesRequest",
     "SelectNodesResponse",

@@ -374,7 +374,7 @@ pub fn step_of(task: Option<&Task>) -> String {
         Some(Task::WaitForDisks(_) | Task::SurveyDisks(_) | Task::FindRootDevice(_)) => {
             "deploy.prepare_cleaning"
         }
-        Some(Task::Sync(_)) => "deploy.tear_down_agent",
+        Some(Task::Sync(_) | Task::LoadKernel(_)) => "deploy.tear_down_agent",
         Some(Task::PlaybookAccess(_)) => "deploy.run_playbook",
         Some(Task::Rescue(_)) => "rescue.rescue",
         Some(Task::BootcInstall(_)) => "deploy.execute_bootc_install",

@@ -31,6 +31,7 @@ pub const fn disk_policy_of(task: &mut Task) -> Option<&mut Option<v1::DiskPolic
         Task::DeleteRaid(task) => Some(&mut task.disk_policy),
         Task::FindRootDevice(task) => Some(&mut task.disk_policy),
         Task::PlaybookAccess(task) => Some(&mut task.disk_policy),
+        Task::LoadKernel(task) => Some(&mut task.disk_policy),
         Task::Sync(_) | Task::Rescue(_) | Task::WaitForDisks(_) | Task::SurveyDisks(_) => None,
     }
 }

@@ -19,6 +19,7 @@ mod identity;
 mod image;
 mod inject_files;
 mod inventory;
+mod kexec;
 mod machine;
 mod memory;
 mod nvme;

@@ -11,7 +11,7 @@ mod variables;
 pub(crate) use copy::{check_present, check_readable, install};
 pub(crate) use variables::Variables;
 
-use bessemer_image::partition::Table;
+use bessemer_image::partition::{Extent, Table};
 use bessemer_runtime::chain;
 
 use crate::disk::OpenDisk;
@@ -186,6 +186,11 @@ fn copy_to_members(array: &OpenDisk) -> Result<Vec<Esp>, TaskError> {
         copy.flush()?;
     }
     Ok(boot_partitions.into_iter().map(|(_, partition)| partition.into()).collect())
+}
+
+/// The partition and path of the loader that [`make_first`] puts first in the boot order.
+pub(crate) fn first_loader(disk: &OpenDisk) -> Result<Option<(Extent, String)>, TaskError> {
+    Ok(installed_loader(disk)?.map(|(esp, loader)| (esp.extent, loader.path)))
 }
 
 /// The loader on the EFI system partition of `disk`, if it has both.

@@ -85,7 +85,12 @@ impl<'a> Fat<'a> {
 
     /// Reads a small file.
     pub(crate) fn read(&self, path: &str) -> io::Result<Vec<u8>> {
-        output_of(self.tool("mcopy").args([&within(path), "-"]), ANSWER_BYTES_MAX)
+        self.read_at_most(path, ANSWER_BYTES_MAX)
+    }
+
+    /// Reads a file, and fails if it is larger than the limit.
+    pub(crate) fn read_at_most(&self, path: &str, limit_bytes: u64) -> io::Result<Vec<u8>> {
+        output_of(self.tool("mcopy").args([&within(path), "-"]), limit_bytes)
     }
 
     fn tool(&self, name: &str) -> Command {

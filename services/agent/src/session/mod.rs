@@ -78,8 +78,12 @@ pub(crate) async fn serve(machine: Arc<Machine>, identity: Identity, api_urls: &
             token: sessions.agent().identity.token().to_owned(),
             agent_version: AGENT_VERSION.to_owned(),
         };
-        let Some(found) = lookup::lookup(api_urls, machine.transport(), &mut links, request).await
-        else {
+        let found = lookup::lookup(api_urls, machine.transport(), &mut links, request).await;
+        if found.as_ref().is_some_and(|it| it.start_kernel) {
+            let error = crate::kexec::jump(&machine);
+            tracing::error!(%error, "cannot start the loaded kernel");
+        }
+        let Some(found) = found.filter(|it| !it.start_kernel) else {
             tracing::warn!("the cluster has given this agent up; exiting");
             // Tells the ramdisk not to restart the agent, which would be refused again.
             std::fs::write(machine.state_dir().join("revoked"), "").ok();
@@ -117,6 +121,7 @@ fn hello(machine: &Machine, found: LookupResponse) -> AgentHello {
         examines_disks: true,
         surveys_disks: true,
         labels_arrays: true,
+        loads_kernels: true,
         supports_playbooks: true,
         has_ssh_login: crate::playbook::has_login(machine),
         reports_media: true,

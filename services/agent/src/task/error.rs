@@ -11,6 +11,7 @@ use bessemer_runtime::proxy::InvalidProxy;
 
 use crate::disk::DiskError;
 use crate::filesystem::FileSystemError;
+use crate::kexec::KexecError;
 
 /// Why a task failed.
 #[derive(Debug, thiserror::Error)]
@@ -48,6 +49,8 @@ pub(crate) enum TaskError {
         #[source]
         source: std::io::Error,
     },
+    #[error(transparent)]
+    Kexec(#[from] KexecError),
     #[error(transparent)]
     FileSystem(#[from] FileSystemError),
     #[error(
@@ -150,7 +153,7 @@ impl TaskError {
             Self::PartitionsLargerThanDisk { .. } => Reason::PartitionsLargerThanDisk,
             Self::NoEphemeral { .. } => Reason::EphemeralNotFound,
             Self::ImageType { .. } => Reason::ImageTypeMismatch,
-            Self::NoBootLoader { .. } => Reason::NoBootLoader,
+            Self::NoBootLoader { .. } | Self::Kexec(_) => Reason::NoBootLoader,
             Self::BootEntry { .. } => Reason::BootEntry,
             Self::FileSystem(_) => Reason::FileSystem,
             Self::Format { refused: FormatRefused::Mismatch { .. }, .. } => {

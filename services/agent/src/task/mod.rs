@@ -225,6 +225,9 @@ async fn perform(
         Some(Task::Sync(_)) => {
             blocking(move || flush_disks(&machine)).await.map(|()| TaskResult::Sync(SyncReport {}))
         }
+        Some(Task::LoadKernel(task)) => {
+            blocking(move || crate::kexec::load(&machine, &task)).await.map(TaskResult::LoadKernel)
+        }
         Some(Task::PlaybookAccess(task)) => {
             blocking(move || crate::playbook::access(&machine, &task))
                 .await

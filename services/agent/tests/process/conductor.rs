@@ -184,6 +184,7 @@ impl AgentLookupService for Api {
             node_name: "machine".to_owned(),
             token: request.token.clone(),
             conductor_address: state.0.clone(),
+            start_kernel: false,
         };
         state.1.push(request);
         Ok(Response::new(response))

@@ -34,6 +34,7 @@ impl Api {
             node_name: node.name.as_ref().map(ToString::to_string).unwrap_or_default(),
             token,
             conductor_address,
+            start_kernel: false,
         })
     }
 }

@@ -153,6 +153,7 @@ impl RunningTask for Running {
             }
             Task::Sync(_) => Report::Sync(Default::default()),
             Task::PlaybookAccess(_) => Report::PlaybookAccess(Default::default()),
+            Task::LoadKernel(_) => Report::LoadKernel(Default::default()),
             Task::Rescue(_) => Report::Rescue(Default::default()),
             Task::BootcInstall(_) => Report::BootcInstall(Default::default()),
             Task::Plugin(_) => Report::Plugin(v1::PluginReport { result: "{}".to_owned() }),
