@@ -130,6 +130,7 @@ impl Shared {
                         expected,
                         level,
                         progress: progress.clone(),
+                        head_start: Default::default(),
                     });
                     Ok(Begun::Job(progress))
                 });

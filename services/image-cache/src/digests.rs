@@ -9,13 +9,14 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use bessemer_image::digest::{Algorithm, Digest, Hasher};
+use bessemer_image::digest::{Algorithm, Digest};
 use bessemer_image::pack::{CHUNK_BYTES, Chunk, ChunkDecoder, ManifestDigest};
 use tokio::sync::oneshot;
 
 use crate::cache::Shared;
 use crate::catalogue::Entry;
 use crate::error::PrepareError;
+use crate::head_start::{HeadStart, Prefix};
 use crate::heal;
 use crate::prepare::{Job, Phase, Progress};
 
@@ -40,17 +41,22 @@ impl Digests {
 }
 
 /// Starts the computation of an entry's digest in the background, unless the entry has it.
-pub(crate) fn start(shared: &Arc<Shared>, entry: &Entry) {
-    compute(shared, entry, false);
+pub(crate) fn start(shared: &Arc<Shared>, entry: &Entry, head_start: Option<HeadStart>) {
+    compute(shared, entry, false, head_start);
 }
 
 /// Starts or joins the computation for a caller that waits, which raises it to normal priority.
 /// Returns `None` if the entry has its digest.
 pub(crate) fn join(shared: &Arc<Shared>, entry: &Entry) -> Option<Job> {
-    compute(shared, entry, true)
+    compute(shared, entry, true, None)
 }
 
-fn compute(shared: &Arc<Shared>, entry: &Entry, is_awaited: bool) -> Option<Job> {
+fn compute(
+    shared: &Arc<Shared>,
+    entry: &Entry,
+    is_awaited: bool,
+    head_start: Option<HeadStart>,
+) -> Option<Job> {
     if !entry.raw_hash_value.is_empty() {
         return None;
     }
@@ -65,11 +71,13 @@ fn compute(shared: &Arc<Shared>, entry: &Entry, is_awaited: bool) -> Option<Job>
     running.insert(subject, progress.clone());
     let this = Arc::clone(shared);
     shared.spawn_task(async move {
-        this.stopping().run_until_cancelled(until_recorded(&this, subject, &progress)).await;
+        this.stopping()
+            .run_until_cancelled(until_recorded(&this, subject, &progress, head_start))
+            .await;
         this.digests.lock().remove(&subject);
         // An entry of the same image may have been added after the digest was recorded.
         let entries = this.catalogue.list().into_iter().filter(|_| !this.stopping().is_cancelled());
-        entries.for_each(|entry| start(&this, &entry));
+        entries.for_each(|entry| start(&this, &entry, None));
     });
     Some(job)
 }
@@ -83,14 +91,20 @@ pub(crate) fn completed(shared: &Shared, entry: Entry) -> Result<Entry, PrepareE
 }
 
 /// Ends when the digest is in the catalogue, or the image is not.
-async fn until_recorded(shared: &Arc<Shared>, subject: Subject, progress: &Progress) {
+async fn until_recorded(
+    shared: &Arc<Shared>,
+    subject: Subject,
+    progress: &Progress,
+    mut head_start: Option<HeadStart>,
+) {
     let (id, _) = subject;
     while let Some(entry) = shared.catalogue.list().into_iter().find(|it| it.id == id.to_string()) {
         let (sender, result) = oneshot::channel();
         let this = Arc::clone(shared);
         let progress = progress.clone();
+        let head_start = head_start.take();
         let thread = std::thread::Builder::new().spawn(move || {
-            let digest = hash(&this, subject, &progress, || sender.is_closed());
+            let digest = hash(&this, subject, &progress, head_start, || sender.is_closed());
             sender.send(digest).ok();
         });
         let recorded = async {
@@ -115,12 +129,15 @@ fn hash(
     shared: &Shared,
     (id, algorithm): Subject,
     progress: &Progress,
+    head_start: Option<HeadStart>,
     is_cancelled: impl Fn() -> bool + Sync,
 ) -> io::Result<Digest> {
     let manifest = shared.manifests.get(id, &shared.layout.manifest(id))?;
     let pack = File::open(shared.layout.pack(id))?;
     let mut decoder = ChunkDecoder::new()?;
-    let mut hasher = Hasher::new(algorithm);
+    let prefix = head_start.and_then(|it| it.finish(&manifest, algorithm));
+    let Prefix { mut hasher, chunk_count, .. } = prefix.unwrap_or_else(|| Prefix::empty(algorithm));
+    tracing::info!(image.id = %id, done_chunks = chunk_count, "computing the raw digest");
     let zeros = vec![0; CHUNK_BYTES];
     let mut raw = vec![0; CHUNK_BYTES];
     let mut frame = Vec::new();
@@ -141,7 +158,7 @@ fn hash(
     };
     let deadline = Instant::now() + LOW_PRIORITY_LIMIT;
     let is_urgent = || progress.is_awaited() || Instant::now() >= deadline;
-    run_at_low_priority_until(is_urgent, manifest.chunks(), hash_chunk)?;
+    run_at_low_priority_until(is_urgent, manifest.chunks().skip(chunk_count), hash_chunk)?;
     Ok(hasher.finish())
 }
 

@@ -229,6 +229,7 @@ async fn heal(shared: &Arc<Shared>, id: ManifestDigest, entry: &Entry) -> Result
         expected,
         level: entry.compression_level,
         progress: Progress::new(true),
+        head_start: Default::default(),
     });
     let source = match &preparation.request.source {
         Source::File(path) => {

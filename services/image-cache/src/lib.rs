@@ -23,6 +23,7 @@ mod durable;
 mod error;
 mod fetch;
 mod glance;
+mod head_start;
 mod heal;
 mod layout;
 mod manifests;

@@ -175,7 +175,7 @@ pub async fn start_with(
         .map_err(|source| StartError::DataDir { data_dir, source })?;
     shared.spawn_task(Arc::clone(&shared).keep_sweeping());
     for entry in shared.catalogue.list() {
-        digests::start(&shared, &entry);
+        digests::start(&shared, &entry, None);
     }
     tracing::info!(grpc = %grpc_address, http = %http_address, base_url, "image cache started");
     let servers = tokio::spawn(async move {

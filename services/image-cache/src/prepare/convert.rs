@@ -15,7 +15,7 @@ use crate::error::PrepareError;
 use crate::space;
 
 /// The digest of a smaller image takes a fraction of a second, and is never deferred.
-const DEFERRED_BYTES_MIN: u64 = 1 << 30;
+pub(super) const DEFERRED_BYTES_MIN: u64 = 1 << 30;
 
 /// The digest of a raw image.
 #[derive(Clone, Copy, Debug)]

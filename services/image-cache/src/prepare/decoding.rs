@@ -9,7 +9,7 @@ use bessemer_image::format::DiskFormat;
 use bessemer_image::pack::{Manifest, manifest_bytes};
 use tokio::sync::watch;
 
-use super::{Phase, Preparation, Staged, workers};
+use super::{Preparation, Staged, workers};
 use crate::decode::{self, Answer, Growth, Job, Work};
 use crate::error::PrepareError;
 
@@ -44,11 +44,12 @@ impl Preparation {
         source: File,
         growth: watch::Receiver<Growth>,
     ) -> Result<Answer, PrepareError> {
+        let may_defer_digest = self.may_defer_digest() && matches!(work, Work::Convert { .. });
         let job = Job {
             source_url: self.source_url().to_owned(),
             declared: self.request.declared,
             max_image_bytes: self.shared.config.max_image_bytes,
-            may_defer_digest: self.may_defer_digest(),
+            may_defer_digest,
             level: self.level,
             workers: workers()?,
             expanded: self.shared.layout.staged(&self.key, "expanded"),
@@ -56,7 +57,7 @@ impl Preparation {
         };
         let program = &self.shared.config.decoder_program;
         let progress = |done_bytes, total_bytes| {
-            self.progress.report(Phase::Converting, done_bytes, total_bytes);
+            self.report_conversion(done_bytes, total_bytes, may_defer_digest);
         };
         decode::run(program, &job, source, growth, progress).await
     }

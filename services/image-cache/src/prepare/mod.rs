@@ -9,7 +9,7 @@ mod remote;
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bessemer_image::digest::{Algorithm, Digest};
@@ -27,6 +27,7 @@ use crate::cache::Shared;
 use crate::catalogue::{Entry, Key, NotInserted};
 use crate::error::PrepareError;
 use crate::fetch::Origins;
+use crate::head_start::HeadStart;
 use crate::registry::Reference;
 use crate::replicas::Found;
 use crate::request::{Request, Source};
@@ -49,6 +50,8 @@ pub(crate) struct Preparation {
     /// zstd level of the chunks.
     pub(crate) level: i32,
     pub(crate) progress: Progress,
+    /// The part of a deferred digest that is computed during the conversion.
+    pub(crate) head_start: Mutex<Option<HeadStart>>,
 }
 
 /// A source that was converted, before it is published.
@@ -208,20 +211,35 @@ impl Preparation {
     ) -> Result<Staged, PrepareError> {
         let (pack, manifest_file) = self.staged();
         let level = self.level;
+        let may_defer_digest = self.may_defer_digest() && self.expected.is_none();
         let packing = Packing {
             source_url: self.source_url(),
             raw_algorithm: Algorithm::for_raw(self.given(), true),
-            may_defer_digest: self.may_defer_digest() && self.expected.is_none(),
+            may_defer_digest,
             level,
             workers: workers()?,
             progress: &|done_bytes, total_bytes| {
-                self.progress.report(Phase::Converting, done_bytes, total_bytes);
+                self.report_conversion(done_bytes, total_bytes, may_defer_digest);
             },
             is_cancelled: &|| self.shared.stopping().is_cancelled(),
         };
         let output = Output::create(&pack, 0, &manifest_file)?;
         let Packed { manifest, raw_digest } = packing.pack(&output, raw, read_failed)?;
         Ok(Staged { manifest, raw_digest, level, pack, manifest_file })
+    }
+
+    /// Reports the progress of packing. The first report tells whether the digest is deferred.
+    fn report_conversion(&self, done_bytes: u64, total_bytes: u64, may_defer_digest: bool) {
+        self.progress.report(Phase::Converting, done_bytes, total_bytes);
+        let mut head_start = self.head_start();
+        if may_defer_digest && total_bytes >= convert::DEFERRED_BYTES_MIN && head_start.is_none() {
+            *head_start =
+                HeadStart::begin(self.staged().0, Algorithm::for_raw(self.given(), false));
+        }
+    }
+
+    fn head_start(&self) -> MutexGuard<'_, Option<HeadStart>> {
+        self.head_start.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Where pack and manifest are until they are published.
@@ -281,7 +299,7 @@ impl Preparation {
         catalogue
             .insert(key, id, entry.clone(), &staged.pack, &staged.manifest_file)
             .map_err(refused)?;
-        digests::start(&self.shared, entry);
+        digests::start(&self.shared, entry, self.head_start().take());
         Ok(())
     }
 

@@ -183,6 +183,7 @@ impl Maintenance {
             expected: None,
             level: entry.compression_level,
             progress: Progress::new(false),
+            head_start: Default::default(),
         };
         let image = entry.to_proto(&original.base_url);
         let found = Found { peer, image, compression_level: entry.compression_level };
