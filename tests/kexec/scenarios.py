@@ -69,6 +69,9 @@ def check_records(site: Site, patterns: list[str], phases: list[str]) -> None:
     notes = [it for it in notes if it.startswith((LOADED, STARTED, FIRMWARE_BOOT))]
     matches = len(notes) == len(patterns) and all(map(re.match, patterns, notes))
     check(matches, f"expected notes like {patterns}, found {notes}")
+    operation = "operation", "show", site.operation
+    check_contains(" ".join(site.cli(*operation).split()), notes[-1], "`operation show`")
+    check(notes[-1] in site.json(*operation).get("notes", []), "the operation's JSON lacks the note")
     found = [it["data"]["phase"] for it in site.events() if it["type"] == "node.kexec_advanced"]
     check_equal(found, phases, "the phases in the events")
 
