@@ -28,8 +28,8 @@ use crate::disk::OpenDisk;
 use crate::machine::Machine;
 use crate::task::TaskError;
 
-/// The program that shim starts, whatever that is.
-const SECOND_STAGE: &str = "grubx64.efi";
+/// The names of the program that shim starts, whatever that is. The second is SUSE's.
+const SECOND_STAGES: [&str; 2] = ["grubx64.efi", "grub.efi"];
 
 /// The longest path in a report.
 const NAME_CHARACTERS_MAX: usize = 200;
@@ -67,23 +67,25 @@ pub(crate) fn jump(machine: &Machine) -> io::Error {
 
 /// The entry that a firmware boot of `disk` would start.
 fn default_entry(disk: &OpenDisk, is_uefi: bool) -> Result<Entry, TaskError> {
-    let volumes = volume::all(disk)?;
+    let (volumes, unreadable) = volume::all(disk)?;
     let entry = if is_uefi {
         let (extent, path) = first_loader(disk)?.ok_or(KexecError::UnknownLoader)?;
         let esp = volumes.iter().find(|it| it.extent == extent).ok_or(KexecError::UnknownLoader)?;
-        of_loader(&volumes, esp, &format!("/{path}"))?
+        of_loader(&volumes, esp, &format!("/{path}"))
     } else {
-        grub::default_entry(&volumes, None)?
+        grub::default_entry(&volumes, None)
     };
-    Ok(entry.checked()?)
+    match (entry, unreadable) {
+        (Err(KexecError::NotFound(_)), Some(cause)) => Err(cause.into()),
+        (entry, _) => Ok(entry?.checked()?),
+    }
 }
 
 fn of_loader(volumes: &[Volume], esp: &Volume, path: &str) -> Result<Entry, KexecError> {
     let (directory, _) = path.rsplit_once('/').unwrap_or_default();
-    for path in [path, &format!("{directory}/{SECOND_STAGE}")] {
-        if !esp.has(path) {
-            continue;
-        }
+    let second_stages = SECOND_STAGES.map(|name| format!("{directory}/{name}"));
+    let paths = [path].into_iter().chain(second_stages.iter().map(String::as_str));
+    for path in paths.filter(|it| esp.has(it)) {
         let program = esp.read(path, entry::KERNEL_BYTES_MAX)?;
         match uki::identify(&program) {
             Some(Program::Uki) => return uki::entry(esp, path, &program),

@@ -42,16 +42,20 @@ impl BlockRead for Blocks {
     }
 }
 
-/// The file systems that can be read.
-pub(super) fn all(disk: &OpenDisk) -> Result<Vec<Volume>, DiskError> {
-    let extents = partition::read(disk)?.map(|table| table.partitions()).unwrap_or_default();
-    let open = |extent: Extent| {
-        Volume::open(disk, extent).unwrap_or_else(|error| {
-            tracing::warn!(extent.offset_bytes, %error, "cannot read a partition");
-            None
-        })
-    };
-    Ok(extents.into_iter().filter_map(open).collect())
+/// The file systems that can be read, and the error of one that cannot.
+pub(super) fn all(disk: &OpenDisk) -> Result<(Vec<Volume>, Option<KexecError>), DiskError> {
+    let mut volumes = Vec::new();
+    let mut unreadable = None;
+    for extent in partition::read(disk)?.map(|table| table.partitions()).unwrap_or_default() {
+        match Volume::open(disk, extent) {
+            Ok(volume) => volumes.extend(volume),
+            Err(source) => {
+                let path = format!("the partition at byte {}", extent.offset_bytes);
+                unreadable = Some(KexecError::Unreadable { path, source });
+            }
+        }
+    }
+    Ok((volumes, unreadable))
 }
 
 /// The only one of `volumes` that has `path`. Among several, the one whose UUID is in `hint`.

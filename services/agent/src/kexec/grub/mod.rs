@@ -15,8 +15,8 @@ use super::{KexecError, bls};
 /// The places of the configuration on a root file system, and on a separate `/boot`.
 const DIRECTORIES: [&str; 4] = ["/boot/grub", "/boot/grub2", "/grub", "/grub2"];
 
-/// The variables that RHEL's entries name, and that are empty unless tuned has set them.
-const OPTIONAL_VARIABLES: [&str; 2] = ["tuned_params", "tuned_initrd"];
+/// The variables that RHEL's and SUSE's entries name, and that are usually not set.
+const OPTIONAL_VARIABLES: [&str; 3] = ["tuned_params", "tuned_initrd", "extra_cmdline"];
 
 /// A configuration that has a menu.
 struct Config<'a> {
@@ -37,7 +37,9 @@ pub(super) fn default_entry(
     if config.menu.starts_with_bls() {
         return config.bls_entry(volumes, &default);
     }
-    let Some(Item::Entry { lines, .. }) = config.menu.select(&default) else {
+    // GRUB starts the first entry in place of one that is gone.
+    let first = || config.menu.select("0").filter(|_| !default.contains('>'));
+    let Some(Item::Entry { lines, .. }) = config.menu.select(&default).or_else(first) else {
         return Err(config.unclear(format!("has no default entry `{default}`")));
     };
     config.menu_entry(volumes, lines)
@@ -59,7 +61,11 @@ fn find<'a>(
     for volume in volumes {
         for directory in DIRECTORIES {
             let text = volume.text(&format!("{directory}/grub.cfg"))?.unwrap_or_default();
-            found.extend(Config::new(volume, directory, &text)?);
+            // With ostree, a separate `/boot` has a link `boot` to itself.
+            if let Some(config) = Config::new(volume, directory, &text)? {
+                found.push(config);
+                break;
+            }
         }
     }
     volume::only(found, "a grub.cfg with a menu", |it| it.volume.is_named_in(&stub))
@@ -92,8 +98,13 @@ impl<'a> Config<'a> {
         if saved("next_entry").is_some() {
             return Err(self.unclear("has an entry for one boot in its grubenv"));
         }
-        // Later assignments are for boots that follow a failed one.
-        let value = self.menu.assignments("default").find(|it| !it.contains("next_entry"));
+        let mut values = self.menu.assignments("default").filter(|it| !it.contains("next_entry"));
+        let value = values.next();
+        // RHEL selects the second entry after failed boots.
+        let counts_boots = self.menu.assignments("boot_counter").next().is_some();
+        if values.any(|it| Some(it) != value && !(counts_boots && it == "1")) {
+            return Err(self.unclear("sets the default entry more than once"));
+        }
         let lookup = |name: &str| {
             (name == "saved_entry").then(|| saved("saved_entry").cloned().unwrap_or_default())
         };
@@ -122,12 +133,12 @@ impl<'a> Config<'a> {
     }
 
     fn menu_entry(&self, volumes: &[Volume], lines: &[String]) -> Result<Entry, KexecError> {
-        let commands = |names: [&str; 3]| -> Vec<_> {
+        let commands = |names: [&str; 4]| -> Vec<_> {
             let pairs = lines.iter().filter_map(|line| line.split_once(char::is_whitespace));
             pairs.filter(|it| names.contains(&it.0)).map(|it| it.1).collect()
         };
-        let mut kernels = commands(["linux", "linux16", "linuxefi"]);
-        let initrds = commands(["initrd", "initrd16", "initrdefi"]);
+        let mut kernels = commands(["linux", "linux16", "linuxefi", "$linux"]);
+        let initrds = commands(["initrd", "initrd16", "initrdefi", "$initrd"]);
         // Ubuntu's second line is an attempt without the initrd, which falls back to the first.
         if lines.iter().any(|line| line == "initrdfail") {
             kernels.truncate(1);

@@ -285,12 +285,30 @@ menuentry 'Ubuntu' $menuentry_id_option 'simple' {
 }
 
 #[test]
+fn finds_suses_entry_and_ignores_a_saved_one_that_is_gone() {
+    let esp: Files<'_> = &[
+        ("EFI/BOOT/bootx64.efi", &program(&[(".text", b"shim")])),
+        ("EFI/BOOT/grub.efi", &program(&[("mods", b"modules")])),
+    ];
+    let config = "set default=${saved_entry}\nmenuentry a {\n$linux /k root=/dev/a ${extra_cmdline}\n$initrd /i\n}";
+    let boot: Files<'_> = &[
+        ("grub2/grub.cfg", config.as_bytes()),
+        ("grub2/grubenv", b"saved_entry=gone"),
+        ("k", b"k"),
+        ("i", b"i"),
+    ];
+    let found = find(&[(Kind::Esp, esp), (Kind::Xfs, boot)], true);
+    assert_entry(found, "k", "i", "BOOT_IMAGE=/k root=/dev/a");
+}
+
+#[test]
 fn reads_rhels_bls_entries_with_their_variables() {
     let config = HEADER.replace("DEFAULT", "${saved_entry}")
         + r#"
 set tuned_params="isolcpus=1 nohz=on"
 if [ -n "${boot_counter}" -a "${boot_success}" = "0" ]; then
   set default=1
+  set boot_counter=-1
 fi
 if [ -z "${kernelopts}" ]; then
   set kernelopts="root=/dev/default ro "
@@ -317,6 +335,7 @@ blscfg
             ("loader/entries/id-5.14.0-9.el9.conf", entries[0].as_bytes()),
             ("loader/entries/id-5.14.0-10.el9.conf", entries[1].as_bytes()),
             ("loader/entries/id-0-rescue.conf", entries[2].as_bytes()),
+            ("boot", b"->."),
             ("vmlinuz-9", b"9"),
             ("vmlinuz-10", b"10"),
             ("initramfs", b"i"),
@@ -328,11 +347,12 @@ blscfg
 
 #[test]
 fn leaves_an_unclear_grub_configuration_to_the_firmware() {
-    let cases: [(&str, &str, Files<'_>, &str); 7] = [
+    let cases: [(&str, &str, Files<'_>, &str); 8] = [
         ("0", "$vt_handoff", &[], "uses the variable $vt_handoff"),
         ("0", "x=${unknown}", &[], "uses the variable $unknown"),
         ("0", "'open", &[], "open quote"),
-        ("7", "", &[], "has no default entry `7`"),
+        ("1>7", "", &[], "has no default entry `1>7`"),
+        ("0", "\nset default=1", &[], "sets the default entry more than once"),
         ("uefi-firmware", "", &[], "is not one Linux kernel"),
         ("0", "", &[("boot/grub/grubenv", b"next_entry=1")], "an entry for one boot"),
         ("0", "", &[("boot/grub/custom.cfg", b"set default=1")], "may change the default entry"),
