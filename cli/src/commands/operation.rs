@@ -36,6 +36,7 @@ const OPERATIONS: View<Operation> = View {
             ("State", it.state.clone()),
             ("Reason", it.reason.clone()),
             ("Message", it.message.clone()),
+            ("Notes", it.notes.join("; ")),
             ("Ended by", it.ended_by.clone()),
             ("Requested by", it.actor.clone()),
             ("Rollout", it.rollout_id.clone()),

@@ -1,9 +1,15 @@
 //! Tells from a deployment's config drive that its system will not report its boot.
 
+use std::io::Read;
+
 use bessemer_domain::model::node::{DeploymentSpec, Step};
+use bessemer_proto::v1;
+use flate2::read::GzDecoder;
 use serde_json::Value;
 
 use crate::deployment::spec_to_proto;
+
+const UNZIPPED_BYTES_MAX: u64 = 4 << 20;
 
 /// Why the deployment waits for a call that will not be made. Its BMC may still report the boot.
 #[must_use]
@@ -16,9 +22,29 @@ pub fn obstacle(spec: &DeploymentSpec) -> Option<&'static str> {
     let Some(drive) = spec_to_proto(spec).config_drive.filter(|_| !is_disabled) else {
         return Some("it gets no config drive");
     };
+    user_data(&drive).find_map(of_user_data)
+}
+
+/// Why the call after a kexec may not be made. A doubt is enough, because it costs only a boot.
+#[must_use]
+pub fn kexec_obstacle(spec: &DeploymentSpec) -> Option<&'static str> {
+    user_data(&spec_to_proto(spec).config_drive?).any(may_prevent_call).then_some(
+        "the user data is for Ignition or configures the vendor data, so the system might not call",
+    )
+}
+
+fn user_data(drive: &v1::ConfigDrive) -> impl Iterator<Item = &[u8]> {
     let files =
         drive.files.iter().filter(|it| it.paths.iter().any(|path| path.ends_with("/user_data")));
-    files.map(|file| &file.content).chain([&drive.user_data]).find_map(|it| of_user_data(it))
+    files.map(|file| &file.content[..]).chain([&drive.user_data[..]])
+}
+
+fn may_prevent_call(bytes: &[u8]) -> bool {
+    let mut unzipped = Vec::new();
+    let is_zipped =
+        GzDecoder::new(bytes).take(UNZIPPED_BYTES_MAX).read_to_end(&mut unzipped).is_ok();
+    let bytes = if is_zipped { &unzipped } else { bytes };
+    of_user_data(bytes).is_some() || String::from_utf8_lossy(bytes).contains("vendor_data")
 }
 
 fn of_user_data(bytes: &[u8]) -> Option<&'static str> {
@@ -37,6 +63,20 @@ fn of_user_data(bytes: &[u8]) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn any_mention_of_the_vendor_data_prevents_a_kexec() {
+        for (text, prevents) in [
+            ("## template: jinja\n#cloud-config\nvendor_data:\n  enabled: false", true),
+            (r#"{"ignition": {"version": "3.4.0"}}"#, true),
+            ("#cloud-config\nruncmd: [date]", false),
+        ] {
+            let mut zipped = Vec::new();
+            let mut encoder = flate2::read::GzEncoder::new(text.as_bytes(), Default::default());
+            encoder.read_to_end(&mut zipped).unwrap();
+            assert_eq!([text.as_bytes(), &zipped].map(may_prevent_call), [prevents; 2], "{text}");
+        }
+    }
 
     #[test]
     fn only_ignition_and_disabled_vendor_data_prevent_the_call() {

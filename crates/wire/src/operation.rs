@@ -1,7 +1,7 @@
 //! Operations as callers see them.
 
 use bessemer_domain::State;
-use bessemer_domain::model::node::PowerTarget;
+use bessemer_domain::model::node::{PlanKind, PowerTarget, Step};
 use bessemer_domain::model::operation::{Operation, OperationKind};
 use bessemer_proto::v1;
 
@@ -37,6 +37,20 @@ fn has_successor(state: &State, operation: &Operation) -> bool {
     operation.end.is_some() && later.any(|it| is_setting(operation) || !is_setting(it))
 }
 
+/// The state has only the notes of a node's last plan.
+fn notes(state: &State, operation: &Operation) -> Vec<String> {
+    let node = state.node(operation.node).filter(|node| {
+        node.deployment.as_ref().is_some_and(|it| Some(it.id) == operation.order.deployment)
+    });
+    let plan = node.and_then(|node| node.plan.as_ref()).filter(|it| it.kind == PlanKind::Deploy);
+    let starts_system = |index: usize| {
+        let planned = plan.and_then(|plan| plan.steps.get(index));
+        planned.is_some_and(|it| [Step::TearDownAgent, Step::BootInstance].contains(&it.step))
+    };
+    let notes = state.step_notes(operation.node).iter().filter(|it| starts_system(it.0));
+    notes.map(|it| it.1.clone()).collect()
+}
+
 /// The operation as a message.
 #[must_use]
 pub fn to_proto(state: &State, operation: &Operation) -> v1::Operation {
@@ -55,6 +69,7 @@ pub fn to_proto(state: &State, operation: &Operation) -> v1::Operation {
     message.started_at = Some(time::to_proto(operation.started_at));
     message.start_revision = operation.revision.0;
     message.has_successor = has_successor(state, operation);
+    message.notes = notes(state, operation);
     if let Some(end) = &operation.end {
         message.reason.clone_from(&end.result.reason);
         message.message.clone_from(&end.result.message);

@@ -1,9 +1,11 @@
 //! The preview of an order: as a message, and in words for the CLI and the dashboard.
 
 use bessemer_domain::model::node::SystemIdentity;
+use bessemer_domain::queries::kexec::{Start, firmware_note};
 use bessemer_domain::queries::preview::Preview;
 use bessemer_proto::v1;
 
+use crate::boot_report::kexec_obstacle;
 use crate::{inventory, quantity, redact};
 
 /// The titles of [`disk_rows`].
@@ -33,6 +35,12 @@ pub fn to_proto(preview: Preview, node: v1::Node) -> v1::OrderPreview {
     message.would_fail = preview.would_fail;
     message.is_unverifiable = preview.is_unverifiable;
     message.notes = preview.notes;
+    if preview.start == Some(Start::Kexec) {
+        let obstacle = preview.node.deployment.as_ref().and_then(|it| kexec_obstacle(&it.spec));
+        message.uses_kexec = obstacle.is_none();
+        message.boots += u32::from(obstacle.is_some());
+        message.notes.extend(obstacle.map(|cause| firmware_note(&cause)));
+    }
     message.facts = preview.facts;
     message
 }
@@ -63,6 +71,7 @@ pub fn summary(preview: &v1::OrderPreview) -> Vec<(&'static str, String)> {
         ),
         ("Steps", preview.steps.join(", ")),
         ("Boots", preview.boots.to_string()),
+        ("Start", if preview.uses_kexec { Start::Kexec.note() } else { String::new() }),
     ];
     lines
         .extend(status.warnings.into_iter().chain(preview.notes.clone()).map(|it| ("Warning", it)));

@@ -213,6 +213,7 @@ pub fn spec_for_runbooks(request: &v1::CreateRolloutRequest) -> Result<RolloutSp
         ("spec.verb", !["", Verb::Service.as_str()].contains(&given.verb.as_str())),
         ("reset", !request.reset.is_empty()),
         ("node_network_data", request.node_network_data),
+        ("kexec", request.kexec),
     ];
     if let Some((field, _)) = conflicts.into_iter().find(|it| it.1) {
         return Err(Invalid::new(field, "", "does not apply to a rollout of runbooks; omit it"));

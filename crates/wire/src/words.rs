@@ -92,6 +92,14 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "node.boot_seen" => {
             format!("the agent booted in {} mode", data["boot"]["mode"].as_str().unwrap_or("?"))
         }
+        "node.kexec_advanced" => match data["phase"].as_str().unwrap_or_default() {
+            "requested" => "kexec is requested".to_owned(),
+            "canary" => "kexec is requested, but a canary boots through the firmware".to_owned(),
+            "loaded" => "the agent has loaded the system's kernel".to_owned(),
+            "started" => "the system has started by kexec".to_owned(),
+            "abandoned" => "the system is silent after the kexec".to_owned(),
+            phase => format!("kexec: {phase}"),
+        },
         "node.system_chosen" => format!("the machine is the BMC's system {}", text("path")),
         "node.agent_identified" => "the agent reported the machine's identity".to_owned(),
         "node.machine_accepted" => "another machine was accepted".to_owned(),

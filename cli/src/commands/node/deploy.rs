@@ -38,6 +38,8 @@ pub(crate) struct Deploy {
     #[command(flatten)]
     network: NodeNetworkData,
     #[command(flatten)]
+    kexec: Kexec,
+    #[command(flatten)]
     order: Order,
 }
 
@@ -51,6 +53,8 @@ pub(crate) struct Rebuild {
     details: DeploymentArguments,
     #[command(flatten)]
     network: NodeNetworkData,
+    #[command(flatten)]
+    kexec: Kexec,
     #[command(flatten)]
     order: Order,
     #[command(flatten)]
@@ -76,6 +80,26 @@ impl NodeNetworkData {
             return Err(Failure::refused(message));
         }
         Ok(self.node_network_data)
+    }
+}
+
+/// The start of the deployed system.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Kexec {
+    /// Start the system from the agent, without a firmware boot, where that is possible. Needs a
+    /// config drive, and cloud-init in the image
+    #[arg(long, help_heading = "Image")]
+    kexec: bool,
+}
+
+impl Kexec {
+    /// Whether the option is given. Fails if a member would ignore it.
+    pub(crate) async fn checked(&self, session: &Session) -> Result<bool, Failure> {
+        let level = bessemer_domain::FeatureLevel::STARTS_BY_KEXEC;
+        if self.kexec && older_members::has_level(&session.client, level).await? == Some(false) {
+            return Err(Failure::refused("--kexec needs all members and conductors upgraded"));
+        }
+        Ok(self.kexec)
     }
 }
 
@@ -205,6 +229,7 @@ impl std::str::FromStr for RootDeviceHint {
 impl Deploy {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
         self.order.node_network_data = self.network.checked(session).await?;
+        self.order.kexec = self.kexec.checked(session).await?;
         let spec =
             Some(self.details.uploaded(session, self.image.as_deref(), &mut self.order).await?);
         let action = if self.provide { Action::ProvideAndDeploy } else { Action::Deploy };
@@ -231,6 +256,7 @@ impl Adopt {
 impl Rebuild {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
         self.order.node_network_data = self.network.checked(session).await?;
+        self.order.kexec = self.kexec.checked(session).await?;
         let is_repeat = self.image.is_none() && self.details.is_bare();
         let spec = match is_repeat {
             true => None,

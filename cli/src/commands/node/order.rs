@@ -51,6 +51,8 @@ pub(crate) struct Order {
     pub(super) reset: Vec<String>,
     #[arg(skip)]
     pub(super) node_network_data: bool,
+    #[arg(skip)]
+    pub(super) kexec: bool,
 }
 
 impl Order {
@@ -86,6 +88,7 @@ impl Order {
             order.allocation = self.allocation.clone().unwrap_or_default();
             order.unallocated = unallocated;
             order.node_network_data = self.node_network_data;
+            order.kexec = self.kexec;
             order
         };
         if change.selection.is_dry_run() {

@@ -16,7 +16,7 @@ use bessemer_proto::v1::{
 
 use super::{follow, label, status, view};
 use crate::arguments::{Mutation, Wait, duration};
-use crate::commands::node::deploy::{DeploymentArguments, NodeNetworkData, Reset};
+use crate::commands::node::deploy::{DeploymentArguments, Kexec, NodeNetworkData, Reset};
 use crate::commands::node::preview;
 use crate::commands::node::refusal::with_options;
 use crate::commands::node::selection::{INCLUDE_ALLOCATED, Selection};
@@ -40,7 +40,7 @@ pub(crate) struct RolloutArguments {
     /// Run this runbook, and deploy nothing. Repeatable: each node runs the first that suits its
     /// traits. Nodes without drift are skipped, and the others are restarted.
     #[arg(long = "runbook", value_name = "NAME|ID")]
-    #[arg(conflicts_with_all = ["image", "rebuild", "reset", "node_network_data"])]
+    #[arg(conflicts_with_all = ["image", "rebuild", "reset", "node_network_data", "kexec"])]
     runbooks: Vec<String>,
     /// URL, file, or name or id of a prepared image. A file that the cache cannot read is uploaded
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
@@ -49,6 +49,8 @@ pub(crate) struct RolloutArguments {
     details: DeploymentArguments,
     #[command(flatten)]
     network: NodeNetworkData,
+    #[command(flatten)]
+    kexec: Kexec,
     #[command(flatten)]
     reset: Reset,
     #[command(flatten)]
@@ -218,6 +220,7 @@ impl RolloutArguments {
             reset: self.reset.reset.clone(),
             skip_allocated,
             node_network_data: self.network.checked(session).await?,
+            kexec: self.kexec.checked(session).await?,
             nodes,
             spec: Some(RolloutSpec {
                 verb: verb.to_owned(),

@@ -126,6 +126,8 @@ impl CommandBody {
                     FeatureLevel::SCHEDULES_ROLLOUTS
                 } else if terms.node_network_data {
                     FeatureLevel::COPIES_NETWORK_DATA
+                } else if terms.kexec {
+                    FeatureLevel::STARTS_BY_KEXEC
                 } else if terms.preview_details.is_some() {
                     FeatureLevel::RECORDS_CAUSES
                 } else if terms.expectation.is_some() || terms.preview_refusal.is_some() {

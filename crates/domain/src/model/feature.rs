@@ -160,6 +160,9 @@ impl FeatureLevel {
     /// From this level, a rollout can run runbooks, limit by keys, and wait for releases.
     pub const SCHEDULES_ROLLOUTS: Self = Self(8);
 
+    /// From this level, a deployed system can be started by kexec.
+    pub const STARTS_BY_KEXEC: Self = Self(8);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

@@ -15,6 +15,7 @@ pub mod inspection;
 mod invalid;
 pub(crate) mod json;
 pub mod json_limits;
+pub mod kexec;
 pub mod network;
 pub mod node;
 pub mod observation;

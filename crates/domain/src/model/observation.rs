@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::erasure::Erasure;
 use crate::model::ids::{CommandId, PlanId};
+use crate::model::kexec::KexecPhase;
 use crate::model::node::{Disk, ImageChecksum, SeenBoot, SystemIdentity};
 use crate::model::survey::{Assignment, RootVolume, Survey};
 use crate::model::{FeatureLevel, Topic};
@@ -80,6 +81,8 @@ pub enum Observation {
     SystemChosen(String),
     /// The mode in which the agent has just booted.
     BootSeen(SeenBoot),
+    /// The kexec of this deployment has reached a phase.
+    Kexec(CommandId, KexecPhase),
 }
 
 impl Observation {
@@ -91,6 +94,7 @@ impl Observation {
                 || !survey.removed_drives.is_empty();
         }
         matches!(self, Self::RootVolume(_) | Self::SystemChosen(_) | Self::BootSeen(_))
+            || matches!(self, Self::Kexec(..))
             || matches!(self, Self::Warning(topic, _) if topic.feature_level() == FeatureLevel::COUNTS_DISKS)
     }
 }

@@ -32,6 +32,8 @@ pub fn of_spec(spec: &NodeSpec) -> Vec<String> {
         spec.disk_wait().err(),
         spec.boot_time().err(),
         spec.fast_track().err(),
+        spec.kexec().err(),
+        spec.kexec_timeout().err(),
         spec.boots_ramdisk_once().err(),
         spec.has_external_boot_server().err(),
     ];

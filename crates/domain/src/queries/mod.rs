@@ -8,6 +8,7 @@ pub mod effects;
 pub mod firmware;
 pub mod inspection;
 mod installer_disk;
+pub mod kexec;
 pub mod lookup;
 pub mod mistakes;
 pub mod network;

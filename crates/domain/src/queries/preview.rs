@@ -4,6 +4,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::disks::{self, Destination};
+use super::kexec::{self, Start};
 use super::readiness::image::check_size;
 use crate::machine::decide::rollout::runbook::{self, Runbooks};
 use crate::machine::decide::{decide, level_6_preview, network, rollout};
@@ -58,6 +59,8 @@ pub struct Preview {
     pub notes: Vec<String>,
     /// Whether the order would be accepted, and then fail if the disks are as in the inventory.
     pub would_fail: bool,
+    /// The start of the deployed system, if kexec is asked for.
+    pub start: Option<Start>,
     /// Digests of what the order is bound to, for [`confirm`].
     pub facts: String,
     /// The facts that this preview had before its image's digest was computed.
@@ -95,7 +98,11 @@ pub fn preview_turn(
     }
     let mut events = rollout::turn(state, origin, spec, terms, node)?;
     network::complete_plans(state, &mut events);
-    of_events(state, &events, !terms.keeps(Part::RootDisk))
+    let mut preview = of_events(state, &events, !terms.keeps(Part::RootDisk))?;
+    if preview.start == Some(Start::Kexec) && spec.limits.canary > 0 {
+        preview.notes.push("a canary is booted through the firmware instead".to_owned());
+    }
+    Ok(preview)
 }
 
 fn preview_runbook(
@@ -128,6 +135,9 @@ fn of_events(
     let plans = plans_of(&after, node);
     let deploys = plans.iter().any(|it| [PlanKind::Deploy, PlanKind::Stage].contains(&it.kind));
     let deployment = node.deployment.as_deref().filter(|_| deploys);
+    let deploy_plan = plans.iter().find(|it| it.kind == PlanKind::Deploy);
+    let http_url = state.owner(before).and_then(|owner| state.http_url(owner));
+    let start = deploy_plan.and_then(|plan| kexec::start(&after, node, plan, http_url, None));
     let mut preview = Preview {
         node: node.clone(),
         disks: Vec::new(),
@@ -137,9 +147,11 @@ fn of_events(
         previewed: None,
         source: deployment.and_then(Deployment::source).map(str::to_owned),
         digest: deployment.and_then(|it| digest_of(it, after.source_checksum(node.id))),
-        boots: boots(node, &plans, after.is_idle_agent_outdated(node.id)),
+        boots: boots(node, &plans, after.is_idle_agent_outdated(node.id))
+            - usize::from(start == Some(Start::Kexec)),
         plans,
-        notes: Vec::new(),
+        notes: start.iter().filter(|it| **it != Start::Kexec).map(Start::note).collect(),
+        start,
         would_fail: false,
         facts: String::new(),
         earlier_facts: None,

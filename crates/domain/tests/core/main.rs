@@ -29,6 +29,7 @@ mod installer;
 mod interruptions;
 mod ironic_rules;
 mod json_limits;
+mod kexec;
 mod lifecycle;
 mod lookup;
 mod management;

@@ -516,3 +516,24 @@ proptest! {
         prop_assert_eq!(serde_json::to_string(&read).unwrap(), stored);
     }
 }
+
+#[test]
+fn kexec_is_for_the_nodes_after_the_canary() {
+    use bessemer_domain::model::kexec::KexecPhase;
+
+    let (world, nodes) = fleet(2);
+    let mut world = world.upgraded();
+    let mut terms = bessemer_domain::model::order::Terms::default();
+    terms.kexec = true;
+    let spec = Box::new(spec(1, 1, 0));
+    let order = CommandBody::CreateRollout {
+        rollout: id(1),
+        spec,
+        nodes: nodes.clone(),
+        image_bytes: None,
+    };
+    world.expect(order.with_terms(terms, world.state.feature_level()));
+    assert_eq!(world.state.kexec(nodes[0]), Some(KexecPhase::Canary));
+    succeed(&mut world, nodes[0]);
+    assert_eq!(world.state.kexec(nodes[1]), Some(KexecPhase::Requested));
+}

@@ -41,7 +41,7 @@ use crate::world::{
 /// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
 
-pub(crate) const SCENARIOS: [Scenario; 50] = [
+pub(crate) const SCENARIOS: [Scenario; 51] = [
     ("runbook_rollout", crate::runbook_rollouts::scenario),
     ("bmc_facts", crate::boot_mode::scenario),
     ("config_drives", crate::orders::config_drives::scenario),
@@ -91,6 +91,7 @@ pub(crate) const SCENARIOS: [Scenario; 50] = [
     ("machine", recorded_machine),
     ("bmc_reports", reported_by_bmc),
     ("reported_boot", crate::extended_deployments::reported_boot),
+    ("started_by_kexec", crate::kexec::started_by_kexec),
     ("extended_deployments", crate::extended_deployments::scenario),
 ];
 

@@ -26,6 +26,9 @@ impl Api {
         request: v1::LookupRequest,
     ) -> Result<v1::LookupResponse, ApiError> {
         let (state, node) = self.node_of_machine(&request).await?;
+        if state.awaits_jump(&node, &digest(&request.token)) {
+            return Ok(v1::LookupResponse { start_kernel: true, ..Default::default() });
+        }
         let conductor_address = conductor_address(&state, &node)?;
         let token = self.bind(&state, &node, &request.token).await?;
         self.learn_identity(&state, &node, evidence(&request)?.identity).await?;

@@ -116,6 +116,7 @@ pub(crate) struct Session {
     pub(crate) examines_disks: bool,
     pub(crate) surveys_disks: bool,
     pub(crate) labels_arrays: bool,
+    pub(crate) loads_kernels: bool,
     /// Except in an inspection, the inventory of such an agent is the recorded one.
     pub(crate) is_python_agent: bool,
     pub(crate) supports_playbooks: bool,
@@ -276,6 +277,7 @@ impl Sessions {
             examines_disks: hello.examines_disks,
             surveys_disks: hello.surveys_disks,
             labels_arrays: hello.labels_arrays,
+            loads_kernels: hello.loads_kernels,
             is_python_agent: hello.agent_version == PYTHON_AGENT,
             supports_playbooks: hello.supports_playbooks,
             has_ssh_login: hello.has_ssh_login,

@@ -46,6 +46,11 @@ async fn report(
         deployment,
         addresses: vec![peer.address.ip().to_canonical()],
     };
+    status_of(&cluster, body).await
+}
+
+/// Proposes a system's report. The system repeats its call after any failure.
+pub(super) async fn status_of(cluster: &Cluster, body: CommandBody) -> StatusCode {
     match tokio::time::timeout(TIMEOUT, cluster.propose(body)).await {
         Ok(Ok(())) => StatusCode::OK,
         Ok(Err(_)) | Err(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -64,14 +69,24 @@ pub(super) fn url(base: &str, node: &Node, secrets: &UrlSecrets) -> Option<Strin
     Some(format!("{base}/v1/booted/{}/{token}", node.id))
 }
 
-/// Adds the call to the vendor data of every version on the drive, after what is there.
+/// Adds the call to the vendor data.
 pub(crate) fn add_to(files: &mut Files, urls: &[String]) -> Result<(), DriveError> {
     // User data replaces keys of a vendor's cloud-config, but not its scripts.
-    let script =
-        include_str!("boot_report.sh").replace("@URLS@", &urls.join(" ").replace('\'', "%27"));
+    let script = script_with(include_str!("boot_report.sh"), urls);
     // For images that run no vendor scripts. It must not be merged into the user's own.
     let config = json!({"phone_home": {"url": urls.first(), "post": ["instance_id"], "tries": 3}});
     let has_own = files.values().any(|file| file.windows(10).any(|it| it == b"phone_home"));
+    let config = (!has_own).then(|| format!("#cloud-config\n{config}\n"));
+    add_vendor_parts(files, &config.into_iter().chain([script]).collect::<Vec<_>>())
+}
+
+/// A script with the URLs that it calls.
+pub(super) fn script_with(template: &str, urls: &[String]) -> String {
+    template.replace("@URLS@", &urls.join(" ").replace('\'', "%27"))
+}
+
+/// Appends parts for cloud-init to the vendor data of every version on the drive.
+pub(super) fn add_vendor_parts(files: &mut Files, added: &[String]) -> Result<(), DriveError> {
     let versions = files
         .keys()
         .filter(|path| path.starts_with("openstack/"))
@@ -93,8 +108,7 @@ pub(crate) fn add_to(files: &mut Files, urls: &[String]) -> Result<(), DriveErro
             None | Some(Value::Null) => Vec::new(),
             Some(part) => vec![part],
         };
-        parts.extend((!has_own).then(|| format!("#cloud-config\n{config}\n").into()));
-        parts.push(script.as_str().into());
+        parts.extend(added.iter().map(|part| Value::from(part.as_str())));
         document.insert("cloud-init".to_owned(), parts.into());
         files.insert(path, Value::Object(document).to_string().into_bytes().into());
     }

@@ -34,7 +34,7 @@ use crate::http::boot_media::BootMedia;
 use crate::http::config_drives::{self, DriveSettings};
 use crate::http::kickstart::KickstartServer;
 use crate::http::network_boot::{self, DeployRamdisk};
-use crate::http::{boot_media, boot_report};
+use crate::http::{boot_media, boot_report, kexec_call};
 use crate::logs::Logs;
 use crate::metrics::Metrics;
 use bessemer_proto::v1::python_agent_relay_service_server::PythonAgentRelayServiceServer;
@@ -207,6 +207,7 @@ fn file_routes(files: &Files, handlers: &Handlers, transport: &Transport) -> Rou
     );
     config_drives::router(directory.clone(), drives)
         .merge(boot_report::router(cluster.clone(), directory.clone()))
+        .merge(kexec_call::router(cluster.clone(), directory.clone()))
         .merge(network_boot::router(directory.clone(), files.url.clone(), files.ramdisk.clone()))
         .merge(boot_media::router(directory.clone(), Arc::clone(boot_media), transport))
         .merge(kickstarts.router())

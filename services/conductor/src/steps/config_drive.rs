@@ -1,6 +1,8 @@
 //! The step that writes a deployment's config drive.
 
+use bessemer_configdrive::{Files, build_volume};
 use bessemer_domain::Reason;
+use bessemer_domain::model::kexec::KexecPhase;
 use bessemer_domain::model::node::{Node, StepResult};
 use bessemer_proto::v1::WriteConfigDriveTask;
 use bessemer_proto::v1::start_task::Task;
@@ -11,7 +13,9 @@ use super::agent_task;
 use super::context::{Context, deployment_of, node_of};
 use super::job::{Failure, Job};
 use crate::http::boot_report::report_urls;
-use crate::http::config_drives::{config_drive_iso, encoded_config_drive};
+use crate::http::config_drives::{config_drive_files, config_drive_iso, encoded_config_drive};
+use crate::http::drive_error::DriveError;
+use crate::http::kexec_call;
 
 pub(super) async fn write(
     context: &Context,
@@ -20,10 +24,7 @@ pub(super) async fn write(
 ) -> Result<StepResult, Failure> {
     let node = node_of(context, job)?;
     let deployment = deployment_of(context, job)?;
-    let Some(iso) = config_drive_iso(keys(context), &node, &urls(context, &node)) else {
-        return Ok(StepResult::Done);
-    };
-    let iso = iso.map_err(|message| Failure::new(Reason::ConfigDrive, message.to_string()))?;
+    let Some(iso) = iso(context, &node)? else { return Ok(StepResult::Done) };
     let task = WriteConfigDriveTask {
         iso,
         root_device: deployment.spec.root_device.into_iter().collect(),
@@ -46,9 +47,32 @@ pub(super) async fn write(
 
 /// The size of the deployment's config drive, or 0.
 pub(super) fn size_bytes(context: &Context, node: &Node) -> Result<u64, Failure> {
-    let iso = config_drive_iso(keys(context), node, &urls(context, node)).transpose();
-    let iso = iso.map_err(|message| Failure::new(Reason::ConfigDrive, message.to_string()))?;
-    Ok(iso.map_or(0, |iso| iso.len() as u64))
+    Ok(iso(context, node)?.map_or(0, |iso| iso.len() as u64))
+}
+
+/// The drive that an agent writes, if the deployment has one.
+fn iso(context: &Context, node: &Node) -> Result<Option<Vec<u8>>, Failure> {
+    let phase = context.cluster.replica.look(|state| state.kexec(node.id));
+    // On a tenant network, the call would only delay the system.
+    let moves_ports = node.plan.as_ref().is_some_and(|plan| plan.networks().next().is_some());
+    let may_kexec = phase == Some(KexecPhase::Requested) && !moves_ports;
+    // A drive that cannot take the call is written without it, and the firmware boots.
+    let files = may_kexec.then(|| with_kexec_call(context, node).ok()).flatten().flatten();
+    let iso = match files {
+        Some(files) => Some(build_volume(&files).map_err(DriveError::Volume)),
+        None => config_drive_iso(keys(context), node, &urls(context, node)),
+    };
+    iso.transpose().map_err(|message| Failure::new(Reason::ConfigDrive, message.to_string()))
+}
+
+/// The drive's files, with the call that a system makes after a kexec.
+pub(super) fn with_kexec_call(context: &Context, node: &Node) -> Result<Option<Files>, DriveError> {
+    let mut files = config_drive_files(keys(context), node, &urls(context, node)).transpose()?;
+    if let Some(files) = &mut files {
+        let own = context.settings.http_url.as_deref();
+        kexec_call::add_to(files, &context.cluster.replica, node, own)?;
+    }
+    Ok(files)
 }
 
 /// The deployment's config drive in Ironic's form, if it has one.

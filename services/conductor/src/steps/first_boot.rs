@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
+use bessemer_domain::model::kexec::KexecPhase;
 use bessemer_domain::model::node::{DeploymentSpec, Node, Step, StepResult};
 use bessemer_wire::boot_report;
 use tokio::time::sleep;
@@ -68,7 +69,10 @@ pub(super) async fn wait(
 /// Returns when the boot progress changes to a running system. If it starts with that value, it may
 /// be left from the deploy ramdisk.
 async fn os_started(context: &Context, job: &Job) {
-    let mut was_booting = checkpoint::find(context, job, "booting").is_some();
+    // After a kexec the firmware shows no new boot, but the system has made its first call.
+    let has_called =
+        context.cluster.replica.look(|it| it.kexec(job.node)) == Some(KexecPhase::Started);
+    let mut was_booting = has_called || checkpoint::find(context, job, "booting").is_some();
     loop {
         match async { try_bmc(context, job)?.system_info().await }
             .await

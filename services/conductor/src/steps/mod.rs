@@ -29,6 +29,7 @@ mod inspection;
 mod installer;
 mod installer_watch;
 mod job;
+mod kexec;
 mod live_image;
 mod machine;
 mod network;

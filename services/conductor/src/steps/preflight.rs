@@ -67,10 +67,12 @@ pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
 /// Records a secret for each kind of URL that the plan gives to the machine.
 async fn draw_url_secrets(context: &Context, job: &Job, node: &Node) -> Result<(), Failure> {
     let Some(plan) = &node.plan else { return Ok(()) };
+    let may_kexec = context.cluster.replica.look(|state| state.kexec(node.id).is_some());
     let deployment = node.deployment.as_deref().filter(|it| {
         [PlanKind::Deploy, PlanKind::Adopt].contains(&plan.kind)
             && (it.spec.deploy_interface == DeployInterface::Ramdisk
-                || it.spec.boot_timeout_seconds.is_some())
+                || it.spec.boot_timeout_seconds.is_some()
+                || may_kexec)
     });
     let of_agent = (plan.uses_agent() && !Part::of_agent(node).is_empty()).then_some(None);
     for deployment in deployment.map(|it| Some(it.id)).into_iter().chain(of_agent) {

@@ -12,8 +12,8 @@ use super::image_request::with_login_explained;
 use super::job::{Failure, Job};
 use super::{
     agent_task, config_drive, container, deadline, erase, firmware, first_boot, hardware, image,
-    inspection, installer, network, playbook, plugin, preflight, prepare_agent, raid, ramdisk,
-    rescue, root_disk, standby, survey, universal, verify, volumes,
+    inspection, installer, kexec, network, playbook, plugin, preflight, prepare_agent, raid,
+    ramdisk, rescue, root_disk, standby, survey, universal, verify, volumes,
 };
 use crate::retry::RETRY_PAUSE;
 use bessemer_domain::model::node::StepKind;
@@ -168,7 +168,8 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
             standby::keep_or_power_off(context, job).await
         }
         StepKind::TearDownInspection => standby::keep_or_power_off(context, job).await,
-        StepKind::TearDownAgent | StepKind::TearDownService => {
+        StepKind::TearDownAgent => Box::pin(kexec::tear_down_agent(context, job, resume)).await,
+        StepKind::TearDownService => {
             agent_task::sync(context, job, resume).await?;
             Box::pin(playbook::shut_down(context, job)).await?;
             hardware::power_off(context, job).await
@@ -177,7 +178,7 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
         StepKind::BootRamdisk => ramdisk::boot(context, job).await,
         StepKind::TearDown => ramdisk::tear_down(context, job).await,
         StepKind::TearDownRescue | StepKind::PowerOff(_) => hardware::power_off(context, job).await,
-        StepKind::BootInstance => hardware::boot_instance(context, job).await,
+        StepKind::BootInstance => Box::pin(kexec::boot_instance(context, job)).await,
         StepKind::Firmware(step) => firmware::run(context, job, step, resume).await,
         StepKind::Plugin(step) => plugin::run(context, job, step).await,
     }

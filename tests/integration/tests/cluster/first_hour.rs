@@ -158,7 +158,7 @@ async fn dnsmasq_accepts_the_network_boot_configurations() {
     }
 }
 
-async fn cluster(nats: bool) -> Cluster {
+pub(crate) async fn cluster(nats: bool) -> Cluster {
     let conductor_config =
         format!("[http]\ninsecure = true\nlisten = \"127.0.0.1:{}\"\n", free_port());
     // With TLS, the test's NATS requires a client certificate, which the example subscriber lacks.
@@ -167,7 +167,7 @@ async fn cluster(nats: bool) -> Cluster {
         .unwrap()
 }
 
-fn command(cluster: &Cluster, directory: &Path, line: &str) -> Command {
+pub(crate) fn command(cluster: &Cluster, directory: &Path, line: &str) -> Command {
     let mut command =
         Command::from(cluster.command(&[1], &line.split_whitespace().collect::<Vec<_>>()).unwrap());
     command.current_dir(directory).kill_on_drop(true);

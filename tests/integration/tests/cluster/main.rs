@@ -31,6 +31,7 @@ mod image_digest;
 mod images;
 mod ipmi;
 mod ironic;
+mod kexec;
 mod loop_device;
 mod manifests;
 mod members;

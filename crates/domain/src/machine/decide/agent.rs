@@ -3,6 +3,7 @@
 use super::decision::Decision;
 use crate::machine::rules::identity::TOKEN_REVOKED;
 use crate::machine::{Event, State, Subject};
+use crate::model::kexec::KexecPhase;
 use crate::model::node::Node;
 use crate::model::{Invalid, Rejection, Timestamp};
 
@@ -18,7 +19,7 @@ pub(super) fn bind(
     if revoked.iter().any(|it| it == token_digest || Some(it.as_str()) == held_digest) {
         return Err(Invalid::new("token", "", TOKEN_REVOKED).into());
     }
-    if !node.expects_agent() {
+    if !node.expects_agent() || state.kexec(node.id).is_some_and(KexecPhase::follows_agent) {
         return Err(Rejection::AgentNotExpected {
             node: node.label(),
             state: node.provision.state,

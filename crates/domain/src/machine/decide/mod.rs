@@ -19,6 +19,7 @@ mod inspected_ports;
 mod inspection_rule;
 mod installer;
 mod invariants;
+mod kexec;
 pub(crate) mod level_6_preview;
 mod machine;
 mod management;

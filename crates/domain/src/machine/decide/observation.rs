@@ -79,6 +79,9 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
             let is_new = state.seen_boot(node.id) != Some(*boot);
             events.extend(is_new.then_some(Event::BootSeen { boot: *boot }));
         }
+        Observation::Kexec(deployment, phase) => {
+            events.extend(super::kexec::advance(state, node, *deployment, *phase)?);
+        }
         Observation::Vacant => {
             events.extend(state.is_unverified(node.id).then_some(Event::VacancyConfirmed {}));
         }

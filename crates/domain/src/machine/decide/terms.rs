@@ -106,6 +106,7 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
             }
         }
     }
+    added.extend(super::kexec::requested(state, terms, &events));
     events.extend(added);
     Ok(events)
 }

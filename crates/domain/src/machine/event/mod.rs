@@ -843,6 +843,12 @@ pub enum Event {
         /// The two modes.
         boot: crate::model::node::SeenBoot,
     },
+    /// The start of the deployed system by kexec was requested, or has reached its next phase.
+    #[serde(rename = "node.kexec_advanced")]
+    KexecAdvanced {
+        /// The new phase.
+        phase: crate::model::kexec::KexecPhase,
+    },
     /// The runbooks, the limits for keys and the groups of a new rollout were recorded.
     #[serde(rename = "rollout.scheduled")]
     RolloutScheduled {

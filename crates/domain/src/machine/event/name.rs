@@ -148,6 +148,7 @@ names! {
     RolloutNodeDismissed => "rollout.node_dismissed",
     SystemChosen => "node.system_chosen",
     BootSeen => "node.boot_seen",
+    KexecAdvanced => "node.kexec_advanced",
     StepExtended => "node.step_extended",
     DuplicateChanged => "node.duplicate_changed",
     MachineMoved => "node.machine_moved",

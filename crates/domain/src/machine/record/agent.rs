@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::NodeChange;
 use super::warnings::Warnings;
 use crate::machine::{Event, Hold};
+use crate::model::kexec::KexecPhase;
 use crate::model::node::{
     AgentBinding, EarlyBoot, IdleAgent, ManagementChange, Node, Plan, PlanKind, PowerState,
     PowerTarget, ProvisionState, Step, StepResult,
@@ -25,6 +26,8 @@ pub(crate) struct Agent {
     pub(crate) is_outdated: bool,
     /// From feature level 7, for a node whose ports are managed.
     pub(crate) boot: Option<AgentBoot>,
+    /// From feature level 8, while a deployment that has asked for kexec is in progress.
+    pub(crate) kexec: Option<KexecPhase>,
 }
 
 /// The remains of the agent's last boot, until a step has booted the deployed system. The names are
@@ -60,11 +63,13 @@ impl Agent {
             return;
         }
         // At other times the machine is off before its agent is unbound.
-        let may_still_run =
-            was_idle || matches!(event, Event::StepFailed { .. } | Event::PlanAborted { .. });
+        let may_still_run = was_idle
+            || self.kexec == Some(KexecPhase::Loaded)
+            || matches!(event, Event::StepFailed { .. } | Event::PlanAborted { .. });
         let running = node.agent.as_ref().filter(|_| may_still_run).cloned();
 
         self.fold_binding(node, change);
+        self.fold_kexec(event);
         self.is_outdated &= node.has_idle_agent();
         fold_idle_timeout(node, hold, warnings, event);
         if change.state_after(node) == ProvisionState::Active {
@@ -73,6 +78,17 @@ impl Agent {
         if let Some(agent) = running.filter(|_| node.agent.is_none()) {
             self.revoked_tokens.insert(0, agent.token_digest);
             self.revoked_tokens.truncate(REVOKED_TOKENS_MAX);
+        }
+    }
+
+    const fn fold_kexec(&mut self, event: &Event) {
+        match event {
+            Event::KexecAdvanced { phase } => self.kexec = Some(*phase),
+            Event::DeploymentRequested { .. }
+            | Event::StepFailed { .. }
+            | Event::PlanAborted { .. }
+            | Event::ProvisionStateChanged { to: ProvisionState::Active, .. } => self.kexec = None,
+            _ => {}
         }
     }
 

@@ -169,7 +169,7 @@ impl Parts {
         // No pattern has `..`, so a new field does not compile until it is stored.
         let Self {
             identity: Identity { of_agent, duplicate, moved_to, system: bmc_system },
-            agent: Agent { revoked_tokens, is_outdated, boot },
+            agent: Agent { revoked_tokens, is_outdated, boot, kexec },
             current,
             legacy,
             inheritance,
@@ -210,6 +210,7 @@ impl Parts {
             seen_boot,
             is_power_from_backup,
             agent_boot: boot,
+            kexec,
             source_rights,
             ..if current == Storage::default() { legacy.into() } else { current.into() }
         }
@@ -235,6 +236,7 @@ impl Parts {
                 revoked_tokens: stored.revoked_tokens,
                 is_outdated: stored.is_idle_agent_outdated,
                 boot: stored.agent_boot,
+                kexec: stored.kexec,
             },
             current,
             legacy,

@@ -18,6 +18,7 @@ use crate::machine::legacy::{self, Interruption, Previous, Replaced, Tenancy};
 use crate::model::disks::Hints;
 use crate::model::erasure::ChainedReport;
 use crate::model::ids::{CommandId, NodeId};
+use crate::model::kexec::KexecPhase;
 use crate::model::network::Attachment;
 use crate::model::node::{Deployment, Disk, Duplicate, ImageChecksum, SeenBoot, SystemIdentity};
 use crate::model::survey::{PreviewedDisks, RootVolume, Survey};
@@ -160,6 +161,9 @@ pub struct StoredParts {
     /// Whether the last plan is a service or a manual cleaning that has started the machine.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_restarted: bool,
+    /// The phase of the running deployment's kexec.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) kexec: Option<KexecPhase>,
 }
 
 /// Converts a record to its stored fields and back. The pattern has no `..`, so a new field does

@@ -12,6 +12,7 @@ pub mod hold;
 pub(crate) mod holder;
 pub mod identity;
 mod inheritance;
+mod kexec;
 pub mod network;
 pub mod observe_only;
 pub mod power;

@@ -60,7 +60,7 @@ impl NodeSpec {
         self.seconds("boot_seconds", BOOT_SECONDS_MAX)
     }
 
-    fn seconds(&self, key: &str, max: u64) -> Result<Option<Duration>, Invalid> {
+    pub(crate) fn seconds(&self, key: &str, max: u64) -> Result<Option<Duration>, Invalid> {
         let Some(text) = self.driver_info.get(key).and_then(text_of) else { return Ok(None) };
         let seconds = text.parse().ok().filter(|it| (1..=max).contains(it));
         let reason = format!("must be a number of seconds from 1 to {max}");

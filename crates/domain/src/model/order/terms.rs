@@ -69,6 +69,9 @@ pub struct Terms {
     /// From feature level 8, whether the config drive gets the `network_data` of each node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub node_network_data: bool,
+    /// From feature level 8, whether the deployed system is started by kexec where it can be.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub kexec: bool,
     /// From feature level 8, the options of a new rollout. Its schedule records them.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]

@@ -57,6 +57,8 @@ pub fn boots_own_iso(node: &Node, ramdisks: Ramdisks) -> bool {
 /// The first [`Problem`].
 pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Result<(), Problem> {
     node.spec.fast_track()?;
+    node.spec.kexec()?;
+    node.spec.kexec_timeout()?;
     node.spec.disk_wait()?;
     node.spec.has_external_boot_server()?;
     check_kernel_arguments(node)?;

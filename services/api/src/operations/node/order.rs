@@ -4,6 +4,8 @@ use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{AllocationId, NodeId};
 use bessemer_domain::model::node::Node;
 use bessemer_domain::model::order::{AllocationCondition, Terms};
+use bessemer_domain::queries::kexec::Start;
+use bessemer_domain::queries::preview::preview;
 use bessemer_domain::queries::warnings::{of_allocation, of_order};
 use bessemer_domain::{Cause, CommandBody, FeatureLevel, Invalid, Refused, State};
 use bessemer_proto::v1;
@@ -91,8 +93,17 @@ impl Api {
             deadline::scope(deadline::BRIEF, command).await
         }
         .await;
+        warnings.extend(body.as_ref().ok().and_then(|it| self.firmware_boot_warning(&state, it)));
         let node = self.commit_order(requester, caller, reference, target.ok(), body).await?;
         Ok(with_warnings(node, warnings))
+    }
+
+    /// Tells the caller at once if an order that asks for kexec will not use it.
+    fn firmware_boot_warning(&self, state: &State, body: &CommandBody) -> Option<String> {
+        body.terms().filter(|terms| terms.kexec)?;
+        let command = self.sealed(Caller::once(String::new()), body.clone()).ok()?;
+        let start = preview(state, &command).ok()?.start?;
+        (start != Start::Kexec).then(|| start.note())
     }
 
     /// Submits the command that was made for `target`. An error in `body` counts only if the
@@ -214,6 +225,14 @@ pub(crate) fn allocation_condition(
     Ok(Some(condition))
 }
 
+/// The option `kexec` of an order or a rollout, unless the cluster cannot record it.
+pub(crate) fn kexec_option(state: &State, is_set: bool) -> Result<bool, Invalid> {
+    if is_set && state.feature_level() < FeatureLevel::STARTS_BY_KEXEC {
+        return Err(Invalid::new("kexec", "true", "needs all members and conductors upgraded"));
+    }
+    Ok(is_set)
+}
+
 pub(super) fn parse(
     requester: &Requester,
     state: &State,
@@ -227,9 +246,11 @@ pub(super) fn parse(
     terms.node_network_data = order.node_network_data;
     let deploys =
         matches!(action, Action::Deploy(_) | Action::ProvideAndDeploy(_) | Action::Rebuild(_));
-    if terms.node_network_data && !deploys {
+    terms.kexec = kexec_option(state, order.kexec)?;
+    let options = [("node_network_data", terms.node_network_data), ("kexec", terms.kexec)];
+    if let Some((field, _)) = options.into_iter().find(|it| it.1 && !deploys) {
         let reason = "applies only to a deployment or a rebuild; omit it";
-        return Err(Invalid::new("node_network_data", "true", reason));
+        return Err(Invalid::new(field, "true", reason));
     }
     terms.expected = (!order.expected_facts.is_empty()).then(|| order.expected_facts.join(","));
     let field = if order.allocation.is_empty() { "unallocated" } else { "allocation" };

@@ -13,6 +13,7 @@ use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::model::rollout::{
     HealthCheckKind, NODES_MAX, Rollout, RolloutSpec, RolloutVerb,
 };
+use bessemer_domain::queries::kexec::{FirmwareBoot, Start};
 use bessemer_domain::queries::preview::preview_turn;
 use bessemer_domain::{
     Accepted, Cause, CommandBody, Details, Invalid, Refused, Rejection, State, Subject,
@@ -28,7 +29,7 @@ use super::deployment::rebuild::reset_terms;
 use crate::operations::api::{Api, Freshness, now};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::node::mistakes;
-use crate::operations::node::order::allocation_condition;
+use crate::operations::node::order::{allocation_condition, kexec_option};
 use crate::operations::project;
 use crate::operations::reference::{NodeReference, new_id};
 
@@ -250,6 +251,7 @@ impl Api {
         terms.content = content;
         terms.allocation = allocation;
         terms.rollout = options;
+        terms.kexec = kexec_option(state, request.kexec)?;
         let mut targets: Vec<_> = nodes.iter().filter_map(|id| state.node(*id)).collect();
         if request.node_network_data {
             network_data::check(state, Some(given))?;
@@ -272,6 +274,7 @@ impl Api {
         let image_bytes = image.as_ref().and_then(|it| Some(it.resolved.as_ref()?.raw_size_bytes));
         if let Ok(plan) = state.plan_rollout_with(&spec, &nodes, image_bytes, &terms) {
             self.check_rollout(state, &spec, &plan.nodes, image.as_ref())?;
+            warning = warning.or_else(|| firmware_boot_warning(state, &spec, &terms, &plan.nodes));
         }
         Ok(RolloutRequest { spec, nodes, image_bytes, terms, warning })
     }
@@ -428,4 +431,20 @@ fn refuse_repeat(state: &State, command: CommandId, first: Option<Refused>) -> R
     };
     let rejection = first.map_or_else(late, |it| it.rejection);
     Err(Refused::new(rejection, Details::from(Cause::IdUsed).with("rollout", id.to_string())))
+}
+
+/// Tells the caller at once if the last node of a rollout with `kexec` will not use it.
+fn firmware_boot_warning(
+    state: &State,
+    spec: &RolloutSpec,
+    terms: &Terms,
+    nodes: &[NodeId],
+) -> Option<String> {
+    let last = *nodes.last().filter(|_| terms.kexec)?;
+    let start = match nodes.len() <= spec.limits.canary as usize {
+        true => Start::Firmware(FirmwareBoot::Canary),
+        false => preview_turn(state, spec, terms, last).ok()?.start?,
+    };
+    let label = state.node(last)?.label();
+    (start != Start::Kexec).then(|| format!("node {label}: {}", start.note()))
 }

@@ -4,7 +4,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
+use bessemer_domain::model::kexec::KexecPhase;
 use bessemer_domain::model::node::InstallerStatus;
+use bessemer_domain::model::observation::Observation;
 use bessemer_domain::process::task::TaskEnd;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as Report;
@@ -17,7 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use uuid::Uuid;
 
-use super::scenarios::NODE;
+use super::scenarios::{KEXEC_FAULT, NODE};
 use super::world::World;
 
 /// Everything that has written to the disks, in order.
@@ -35,7 +37,11 @@ fn inventory() -> v1::Inventory {
     v1::Inventory { disks: vec![disk], ..Default::default() }
 }
 
-/// Looks the node up and holds sessions, until the machine loses power.
+fn has_kexec_fault(world: &World, fault: &str) -> bool {
+    world.node().spec.extra.get(KEXEC_FAULT).is_some_and(|it| it == fault)
+}
+
+/// Looks the node up and holds sessions, until the machine loses power or the agent jumps.
 pub(super) async fn run(world: &World, medium: &str, writes: Writes) {
     let boot_token = medium.trim_end_matches(".iso").rsplit_once('_').map(|(_, it)| digest(it));
     if boot_token != world.node().machine.boot_token_digest {
@@ -47,6 +53,7 @@ pub(super) async fn run(world: &World, medium: &str, writes: Writes) {
         inventory: Some(inventory()),
         steps: vec![v1::OfferedStep { name: "burn_in".to_owned(), ..Default::default() }],
         can_stage: true,
+        loads_kernels: true,
         can_find_root_device: true,
         examines_disks: true,
         can_wait_for_disks: true,
@@ -54,7 +61,8 @@ pub(super) async fn run(world: &World, medium: &str, writes: Writes) {
         ..AgentHello::default()
     };
     let token_digest = digest(&hello.token);
-    let mut sessions = Sessions::new(Agent(writes), 0);
+    let mut sessions =
+        Sessions::new(Agent { writes, refuses_kernel: has_kexec_fault(world, "refused") }, 0);
     // Only once, as ironic-python-agent does it.
     world
         .apply(CommandBody::BindAgent {
@@ -63,7 +71,7 @@ pub(super) async fn run(world: &World, medium: &str, writes: Writes) {
             held_digest: None,
         })
         .unwrap();
-    loop {
+    while !world.state.borrow().awaits_jump(&world.node(), &token_digest) {
         if world.node().agent.is_some_and(|it| it.token_digest == token_digest) {
             let open = async |messages: ReceiverStream<_>| {
                 Ok(world.sessions().open(Some([192, 0, 2, 1].into()), messages.map(Ok)).await?)
@@ -71,6 +79,25 @@ pub(super) async fn run(world: &World, medium: &str, writes: Writes) {
             let Err(_ended) = sessions.serve_with(open, hello.clone(), &mut false).await;
         }
         sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// The first boot of a system that the agent has jumped to.
+pub(super) async fn call_after_kexec(world: &World) {
+    if has_kexec_fault(world, "silent") {
+        return;
+    }
+    loop {
+        sleep(WRITE_TIME).await;
+        let node = world.node();
+        let observation =
+            Box::new(Observation::Kexec(node.deployment.as_ref().unwrap().id, KexecPhase::Started));
+        if world
+            .apply(CommandBody::Observe { node: NODE, epoch: node.epoch(), observation })
+            .is_ok()
+        {
+            return;
+        }
     }
 }
 
@@ -89,11 +116,15 @@ pub(super) async fn install(world: &World, writes: &Writes) {
     writes.lock().unwrap().push("installer".to_owned());
 }
 
-struct Agent(Writes);
+struct Agent {
+    writes: Writes,
+    refuses_kernel: bool,
+}
 
 struct Running {
     wanted: Wanted,
     ends_at: Instant,
+    refuses_kernel: bool,
 }
 
 impl bessemer_session::Agent for Agent {
@@ -103,12 +134,17 @@ impl bessemer_session::Agent for Agent {
         let mut ends_at = Instant::now();
         if !matches!(
             wanted.task,
-            Some(Task::Sync(_) | Task::WaitForDisks(_) | Task::FindRootDevice(_))
+            Some(
+                Task::Sync(_)
+                    | Task::WaitForDisks(_)
+                    | Task::FindRootDevice(_)
+                    | Task::LoadKernel(_)
+            )
         ) {
-            self.0.lock().unwrap().push(step_of(wanted.task.as_ref()));
+            self.writes.lock().unwrap().push(step_of(wanted.task.as_ref()));
             ends_at += WRITE_TIME;
         }
-        Running { wanted, ends_at }
+        Running { wanted, ends_at, refuses_kernel: self.refuses_kernel }
     }
 
     fn keep_epoch(&mut self, _: u64) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
@@ -153,6 +189,13 @@ impl RunningTask for Running {
             }
             Task::Sync(_) => Report::Sync(Default::default()),
             Task::PlaybookAccess(_) => Report::PlaybookAccess(Default::default()),
+            Task::LoadKernel(_) if self.refuses_kernel => {
+                let message = "the kernel has no signature".to_owned();
+                return TaskEnd::Final(Update::Failed(v1::TaskFailed {
+                    message,
+                    ..Default::default()
+                }));
+            }
             Task::LoadKernel(_) => Report::LoadKernel(Default::default()),
             Task::Rescue(_) => Report::Rescue(Default::default()),
             Task::BootcInstall(_) => Report::BootcInstall(Default::default()),

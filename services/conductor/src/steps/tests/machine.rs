@@ -160,6 +160,8 @@ impl Machine {
             self.power_off();
         } else {
             agent::run(&self.world, &medium, writes).await;
+            self.lock().state.running = Some("kexec".to_owned());
+            agent::call_after_kexec(&self.world).await;
         }
     }
 }

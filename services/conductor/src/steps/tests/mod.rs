@@ -54,6 +54,10 @@ table! {
     direct: Plan::Deploy => [PrepareImage, Deploy, WriteImage, WriteConfigdrive,
         PrepareInstanceBoot, TearDownAgent, BootInstance, WaitForBoot(_)];
     direct_with_fast_track: Plan::Deploy => [Deploy];
+    kexec: Plan::Deploy => [TearDownAgent, BootInstance];
+    refused_kexec: Plan::Deploy => [TearDownAgent, BootInstance];
+    silent_kexec: Plan::Deploy => [TearDownAgent, BootInstance];
+    silent_kexec_without_power_off: Plan::Deploy => [TearDownAgent, BootInstance];
     rebuild: Plan::Deploy => [Deploy];
     rebuild_without_power_off: Plan::Deploy => [Deploy, TearDownAgent, BootInstance];
     ansible: Plan::Deploy => [RunPlaybook];
@@ -83,6 +87,27 @@ table! {
     bmc_reset: Plan::ManualClean => [Firmware(_)];
     firmware_update: Plan::ManualClean => [Firmware(_)];
     firmware_update_without_agent: Plan::Service => [Firmware(_)];
+}
+
+#[test]
+fn kexec_saves_the_second_boot_and_each_fault_costs_only_that() {
+    let cases = [
+        (scenarios::kexec(), 1),
+        (scenarios::refused_kexec(), 2),
+        (scenarios::silent_kexec(), 2),
+        (scenarios::silent_kexec_without_power_off(), 2),
+    ];
+    for (scenario, boots) in cases {
+        let run = site::run(&scenario, None);
+        assert_eq!((run.boots, &run.faults[..]), (boots, &[][..]), "{}", run.end_state);
+        assert_eq!(
+            run.end_state.contains("running: Some(\"kexec\")"),
+            boots == 1,
+            "{}",
+            run.end_state
+        );
+        assert!(run.end_state.contains("(Active, Some(On)"), "{}", run.end_state);
+    }
 }
 
 fn interrupt_everywhere(scenario: &Scenario) -> Vec<Point> {

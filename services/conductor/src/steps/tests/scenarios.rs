@@ -13,6 +13,9 @@ use bessemer_wire::deployment::spec_from_proto;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+/// The key of a node's `extra` that says what goes wrong with its kexec.
+pub(super) const KEXEC_FAULT: &str = "kexec_fault";
+
 pub(super) const NODE: NodeId = NodeId::new(Uuid::from_u128(1));
 
 pub(super) struct Scenario {
@@ -157,6 +160,26 @@ pub(super) fn direct_with_boot_timeout(seconds: u32) -> Scenario {
 
 pub(super) fn direct_with_fast_track() -> Scenario {
     clean_with_fast_track().then(Verb::Deploy(image()))
+}
+
+pub(super) fn kexec() -> Scenario {
+    let mut spec = image();
+    spec.config_drive = serde_json::from_value(json!({"meta_data": {}})).unwrap();
+    available()
+        .with(|spec| spec.driver_info.extend([("kexec".to_owned(), true.into())]))
+        .then(Verb::Deploy(spec))
+}
+
+pub(super) fn refused_kexec() -> Scenario {
+    kexec().with(|spec| spec.extra.extend([(KEXEC_FAULT.to_owned(), "refused".into())]))
+}
+
+pub(super) fn silent_kexec() -> Scenario {
+    kexec().with(|spec| spec.extra.extend([(KEXEC_FAULT.to_owned(), "silent".into())]))
+}
+
+pub(super) fn silent_kexec_without_power_off() -> Scenario {
+    silent_kexec().with(|spec| spec.disable_power_off = true)
 }
 
 pub(super) fn rebuild() -> Scenario {

@@ -284,6 +284,8 @@ fn terms(run: &mut Run) -> Terms {
     }
     terms.first_boot_warning = run.chance(15).then(|| "no user gets the keys".to_owned());
     terms.own_nodes_only = run.chance(30);
+    terms.kexec =
+        run.state.feature_level() >= FeatureLevel::STARTS_BY_KEXEC && terms.own_nodes_only;
     if run.state.feature_level() >= FeatureLevel::CHECKS_ALLOCATIONS && run.chance(15) {
         let own = run.node().and_then(|node| node.allocation).filter(|_| run.chance(50));
         terms.allocation =

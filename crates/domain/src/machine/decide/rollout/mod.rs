@@ -281,7 +281,12 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
     let mut events = vec![(Subject::Rollout(rollout.id), Event::RolloutNodeBegun { node: id })];
     let terms = state.rollout_terms.get(&rollout.id).cloned().unwrap_or_default();
     match turn(state, (rollout.deployment_of(id), rollout.id), &rollout.spec, &terms, id) {
-        Ok(asked) => events.extend(asked),
+        Ok(mut asked) => {
+            if rollout.succeeded() < rollout.spec.limits.canary as usize {
+                super::kexec::mark_canary(&mut asked);
+            }
+            events.extend(asked);
+        }
         Err(refused) => {
             let failure = Some(stored_text(&refused.rejection));
             let ended = Event::RolloutNodeEnded { node: id, failure };

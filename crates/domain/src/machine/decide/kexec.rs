@@ -1,0 +1,60 @@
+//! Records the phases of a [kexec](crate::model::kexec).
+
+use crate::machine::{Event, State, Subject};
+use crate::model::ids::CommandId;
+use crate::model::kexec::KexecPhase;
+use crate::model::node::{Node, ProvisionState, Step};
+use crate::model::order::Terms;
+use crate::model::{FeatureLevel, Invalid, Rejection};
+
+/// The request for kexec, if `events` order a deployment and the terms or the node ask for it. The
+/// node's setting is read only now, so that all steps of the deployment agree on it.
+pub(super) fn requested(
+    state: &State,
+    terms: &Terms,
+    events: &[(Subject, Event)],
+) -> Option<(Subject, Event)> {
+    let id = events.iter().find_map(|it| match it {
+        (Subject::Node(id), Event::DeploymentRequested { .. }) => Some(*id),
+        _ => None,
+    })?;
+    let adopts = events.iter().any(|(_, event)| {
+        matches!(event, Event::ProvisionStateChanged { to: ProvisionState::Adopting, .. })
+    });
+    let is_asked = terms.kexec || state.node(id)?.spec.kexec() == Ok(Some(true));
+    (is_asked && !adopts && state.feature_level >= FeatureLevel::STARTS_BY_KEXEC)
+        .then_some((Subject::Node(id), Event::KexecAdvanced { phase: KexecPhase::Requested }))
+}
+
+/// Turns the request among the events of a rollout's turn into that of a canary.
+pub(super) fn mark_canary(events: &mut [(Subject, Event)]) {
+    for (_, event) in events {
+        if let Event::KexecAdvanced { phase } = event {
+            *phase = KexecPhase::Canary;
+        }
+    }
+}
+
+/// Of the system's call and the conductor's timeout, the first one counts. A late call is refused
+/// until the machine is rebooted, so that the system begins no work that this would interrupt.
+pub(super) fn advance(
+    state: &State,
+    node: &Node,
+    deployment: CommandId,
+    phase: KexecPhase,
+) -> Result<Option<Event>, Rejection> {
+    use KexecPhase::{Abandoned, Loaded, Requested, Started};
+    let is_current = node.deployment.as_ref().is_some_and(|it| it.id == deployment);
+    let recorded = state.kexec(node.id).filter(|_| is_current);
+    let step = node.current_step().map(|(.., planned)| &planned.step);
+    match (recorded, phase, step) {
+        (Some(Requested), Loaded, Some(Step::TearDownAgent))
+        | (Some(Loaded), Started | Abandoned, Some(Step::BootInstance)) => {
+            Ok(Some(Event::KexecAdvanced { phase }))
+        }
+        (Some(Abandoned), Started, Some(Step::BootInstance)) => {
+            Err(Invalid::new("kexec", "", "was abandoned, and the machine is rebooted").into())
+        }
+        _ => Ok(None),
+    }
+}
