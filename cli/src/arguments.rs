@@ -220,6 +220,31 @@ pub(crate) struct Wait {
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "waits",
           help_heading = "Waiting")]
     pub timeout: Option<Duration>,
+    /// Set by the verbs that have [`DigestWait`].
+    #[arg(skip)]
+    pub skips_digest: bool,
+}
+
+impl Wait {
+    pub(crate) const fn limits(&self) -> WaitLimits {
+        WaitLimits { timeout: self.timeout, skips_digest: self.skips_digest }
+    }
+}
+
+/// The ends of a wait, apart from its goal.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct WaitLimits {
+    pub timeout: Option<Duration>,
+    /// Whether a wait for a deployment ends without the image's raw digest.
+    pub skips_digest: bool,
+}
+
+/// The end of a wait for a deployment.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct DigestWait {
+    /// End the wait at `active`, even if the raw digest of a new image is not recorded yet
+    #[arg(long, help_heading = "Waiting")]
+    pub no_wait_for_digest: bool,
 }
 
 #[cfg(test)]

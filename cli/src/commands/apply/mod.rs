@@ -23,7 +23,7 @@ use serde::Serialize;
 use self::binding::Occupant;
 use self::difference::Step;
 use self::plan::Reconciler;
-use crate::arguments::duration;
+use crate::arguments::{DigestWait, duration};
 use crate::commands::node::fan_out::report;
 use crate::commands::node::preview;
 use crate::confirm;
@@ -59,6 +59,8 @@ pub(crate) struct Apply {
     /// Timeout for each state transition, such as 90, 90s, 10m or 2h.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
+    #[command(flatten)]
+    digest: DigestWait,
 }
 
 /// The plan for one node or claim.
@@ -127,6 +129,7 @@ impl Apply {
         let applied = Reconciler {
             session,
             timeout: self.timeout,
+            skips_digest: self.digest.no_wait_for_digest,
             reinstalls: self.reinstall,
             uncompared: Once::new(),
         };

@@ -27,6 +27,7 @@ const PORTS_MAX: u32 = 1000;
 pub(super) struct Reconciler<'a> {
     pub(super) session: &'a Session,
     pub(super) timeout: Option<Duration>,
+    pub(super) skips_digest: bool,
     pub(super) reinstalls: bool,
     /// Guards the note that secrets cannot be compared.
     pub(super) uncompared: Once,

@@ -17,6 +17,7 @@ use super::binding::{ORIGIN_KEY, Occupant, origin_in, with_origin};
 use super::difference::{self, Step};
 use super::plan::{NodeDiff, Reconciler};
 use super::{Planned, raid};
+use crate::arguments::WaitLimits;
 use crate::commands::node::fan_out::{Outcomes, Show, poll_interval, together};
 use crate::commands::node::order::send;
 use crate::commands::node::wait::{follow, request_warnings, with_warning_hints, with_warnings};
@@ -106,7 +107,8 @@ impl Reconciler<'_> {
                 warnings.extend(node.status.iter().flat_map(|it| it.order_warnings.clone()));
             }
             let operation = operation_id(&node);
-            let ended = follow(self.session, node, &goal, self.timeout, poll_interval(count), show);
+            let limits = WaitLimits { timeout: self.timeout, skips_digest: self.skips_digest };
+            let ended = follow(self.session, node, &goal, limits, poll_interval(count), show);
             let node = match ended.await {
                 Err(_) if step == Step::ShutDown && !self.is_replaced(operation).await => {
                     *last = Some(step);

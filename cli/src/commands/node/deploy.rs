@@ -10,7 +10,7 @@ use bessemer_proto::v1::{
 
 use super::fan_out::{NodeRequest, Verb};
 use super::order::Order;
-use crate::arguments::{ArgumentError, KeyValue};
+use crate::arguments::{ArgumentError, DigestWait, KeyValue};
 use crate::commands::image_argument::{ImageDigest, image_spec};
 use crate::commands::older_members;
 use crate::commands::partition_arguments::PartitionArguments;
@@ -40,6 +40,8 @@ pub(crate) struct Deploy {
     #[command(flatten)]
     kexec: Kexec,
     #[command(flatten)]
+    digest: DigestWait,
+    #[command(flatten)]
     order: Order,
 }
 
@@ -55,6 +57,8 @@ pub(crate) struct Rebuild {
     network: NodeNetworkData,
     #[command(flatten)]
     kexec: Kexec,
+    #[command(flatten)]
+    digest: DigestWait,
     #[command(flatten)]
     order: Order,
     #[command(flatten)]
@@ -230,6 +234,7 @@ impl Deploy {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
         self.order.node_network_data = self.network.checked(session).await?;
         self.order.kexec = self.kexec.checked(session).await?;
+        self.order.verb.wait.skips_digest = self.digest.no_wait_for_digest;
         let spec =
             Some(self.details.uploaded(session, self.image.as_deref(), &mut self.order).await?);
         let action = if self.provide { Action::ProvideAndDeploy } else { Action::Deploy };
@@ -257,6 +262,7 @@ impl Rebuild {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
         self.order.node_network_data = self.network.checked(session).await?;
         self.order.kexec = self.kexec.checked(session).await?;
+        self.order.verb.wait.skips_digest = self.digest.no_wait_for_digest;
         let is_repeat = self.image.is_none() && self.details.is_bare();
         let spec = match is_repeat {
             true => None,

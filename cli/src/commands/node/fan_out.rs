@@ -95,7 +95,7 @@ impl Verb {
                     print_warnings(&node, shown.iter());
                     let mut warnings = request_warnings(&node, &goal);
                     warnings.retain(|warning| !shown.contains(warning));
-                    let node = follow(session, node, &goal, self.wait.timeout, interval, show)
+                    let node = follow(session, node, &goal, self.wait.limits(), interval, show)
                         .await
                         .map_err(|failure| with_warning_hints(failure, &warnings))?;
                     Ok(with_warnings(node, warnings))

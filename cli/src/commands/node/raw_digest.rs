@@ -1,13 +1,14 @@
 //! Completes the result of a wait with the raw digest, which an image cache computes in the
 //! background for a large image.
 
+use std::sync::Once;
 use std::time::{Duration, Instant};
 
 use bessemer_client::{Client, Error};
 use bessemer_proto::v1::{Deployment, GetImageRequest, GetNodeRequest, Node, ResolvedImage};
 use tonic::Code;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The longest wait is this, and [`TIMEOUT_PER_GIB`]. An idle cache takes about a second per GiB.
 const TIMEOUT_BASE: Duration = Duration::from_secs(60);
@@ -19,6 +20,15 @@ const TIMEOUT_PER_GIB: Duration = Duration::from_secs(30);
 /// or cannot arrive, the node is returned as it is, with a warning.
 pub(super) async fn complete(client: &Client, mut node: Node, deadline: Option<Instant>) -> Node {
     let Some(image) = image_without_digest(&node) else { return node };
+    static EXPLANATION: Once = Once::new();
+    EXPLANATION.call_once(|| {
+        eprintln!(
+            "{} is `active`; waiting for the image cache to compute the raw digest of {}. \
+             With --no-wait-for-digest, deploy, rebuild and apply do not",
+            super::label(&node),
+            bessemer_wire::quantity::bytes(image.raw_size_bytes)
+        );
+    });
     let gib = u32::try_from(image.raw_size_bytes >> 30).unwrap_or(u32::MAX);
     let limit = Instant::now() + TIMEOUT_BASE + TIMEOUT_PER_GIB * gib;
     let deadline = deadline.map_or(limit, |deadline| deadline.min(limit));

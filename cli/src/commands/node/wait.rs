@@ -6,7 +6,7 @@ use bessemer_client::{Goal, Verdict, WaitError, WaitOptions};
 use bessemer_proto::v1::Node;
 
 use super::{raw_digest, steps};
-use crate::arguments::Wait;
+use crate::arguments::{Wait, WaitLimits};
 use crate::failure::{Exit, Failure};
 use crate::output::{escaped, quantity};
 use crate::progress::Screen;
@@ -32,7 +32,7 @@ pub(super) async fn settle(
     let show = |node: &Node| {
         screen.draw(&steps::live(node, SystemTime::now()), &[steps::plain(node)]);
     };
-    let node = follow(session, node, goal, wait.timeout, POLL_INTERVAL, show).await?;
+    let node = follow(session, node, goal, wait.limits(), POLL_INTERVAL, show).await?;
     warn(&node, &shown);
     let node = with_warnings(node, shown);
     let took = quantity::duration(began.elapsed());
@@ -80,7 +80,7 @@ pub(crate) async fn follow(
     session: &Session,
     node: Node,
     goal: &Goal,
-    timeout: Option<Duration>,
+    WaitLimits { timeout, skips_digest }: WaitLimits,
     interval: Duration,
     show: impl FnMut(&Node),
 ) -> Result<Node, Failure> {
@@ -98,7 +98,8 @@ pub(crate) async fn follow(
             }
         })?;
     let operation = node.status.as_ref().and_then(|status| status.operation.as_ref());
-    if *goal == Goal::State("active") && !operation.is_some_and(|it| it.has_successor) {
+    let has_successor = operation.is_some_and(|it| it.has_successor);
+    if *goal == Goal::State("active") && !has_successor && !skips_digest {
         return Ok(Box::pin(raw_digest::complete(&session.client, node, deadline)).await);
     }
     Ok(node)

@@ -65,3 +65,32 @@ async fn wait_returns_the_deferred_digest() {
     let node: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(node["status"]["deployment"]["image"]["raw_hash_value"], digest);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_explains_the_digest_and_can_end_without_it() {
+    let cluster = Cluster::start(&Options::site()).await.unwrap();
+    // Its digest takes minutes, so that it is missing in both waits.
+    let bytes = 500 * DEFERRED_BYTES;
+    let qcow2 = placed(&cluster);
+    run(
+        Command::new("qemu-img").arg("resize").arg(&qcow2).arg(bytes.to_string()),
+        "apt-get install qemu-utils",
+    );
+    cluster.available_node("m", 2 * bytes).await.unwrap();
+    let image = format!("file://{}", qcow2.display());
+    let stderr = |arguments: &[&str]| {
+        let output = cluster.bessemer(&[1], arguments).unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+
+    let text =
+        stderr(&["node", "deploy", "m", "--image", &image, "--wait", "--no-wait-for-digest"]);
+    assert!(!text.contains("digest"), "{text}");
+    cluster.until_state("m", "active").await.unwrap();
+    let text = stderr(&["node", "rebuild", "m", "--wait", "--timeout", "20"]);
+    assert!(
+        text.contains("m is `active`; waiting for the image cache to compute the raw digest"),
+        "{text}"
+    );
+}

@@ -637,7 +637,15 @@ impl Run<'_> {
             (&self.session.client, text(item, "uuid"), text(item, "provision_state"));
         let verb = || v1::NodeVerbRequest { node: id.clone(), ..Default::default() };
         let until = async |node, state| {
-            follow(self.session, node, &Goal::State(state), None, POLL_INTERVAL * 4, |_| {}).await
+            follow(
+                self.session,
+                node,
+                &Goal::State(state),
+                Default::default(),
+                POLL_INTERVAL * 4,
+                |_| {},
+            )
+            .await
         };
         let mut node =
             client.get_node(v1::GetNodeRequest { node: id.clone(), ..Default::default() }).await?;

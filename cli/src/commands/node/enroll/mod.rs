@@ -211,8 +211,15 @@ pub(crate) async fn finish(
         if !managed || !["enroll", "verifying"].contains(&super::state(&node)) {
             return Ok(node);
         }
-        follow(session, node, &Goal::State("manageable"), None, poll_interval(machines.len()), show)
-            .await
+        follow(
+            session,
+            node,
+            &Goal::State("manageable"),
+            Default::default(),
+            poll_interval(machines.len()),
+            show,
+        )
+        .await
     };
     let names: Vec<_> = machines.iter().map(|machine| machine.name.clone()).collect();
     let mut outcomes = together(&names, one).await;
