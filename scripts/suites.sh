@@ -115,7 +115,7 @@ suite compose full-15 programs "the cluster in containers, with faults; needs Do
 
 # kexec. Two suites, so that each stays within the time limit of CI.
 suite kexec full-16 programs "virtual machines: kexec into Debian, with each boot loader and layout" "tests/kexec/run grub boot-partition xfs blscfg systemd-boot uki"
-suite kexec-fallback full-16 programs "virtual machines: one firmware boot after a refused or silent kexec" "tests/kexec/run refused-kernel unknown-variable silent-system killed-conductor"
+suite kexec-fallback full-16 programs "virtual machines: one firmware boot after a refused or silent kexec" "tests/kexec/run refused-kernel unknown-variable silent-system killed-conductor own-reset"
 
 suite quick part nothing "the part of \`rust\` that needs no cluster and no other program" "scripts/rust-tests quick"
 suite firmware part programs "virtual machine: the deploy ISO by BIOS and UEFI" "tests/e2e-vm/run firmware"

@@ -6,7 +6,7 @@ import sys
 import time
 from pathlib import Path
 
-from deployment import BOOT_ID, NODE, RUNS, USER_DATA_LINE, Site
+from deployment import BOOT_ID, NODE, RUNS, USER_DATA, USER_DATA_LINE, Site
 from images import image
 from server import ADDRESS, FIRMWARE_LINE, KERNEL_LINE, MAC
 from testbed.checks import check, check_contains
@@ -33,15 +33,14 @@ def check_equal(found: object, expected: object, subject: str) -> None:
     check(found == expected, f"{subject}: expected {expected!r}, found {found!r}")
 
 
-def check_boots(site: Site, *, firmware: int, kernels: int) -> None:
+def check_boots(site: Site, *, firmware: int, kernels: int, by_bmc: bool = True) -> None:
     """Counts the starts of the firmware and of deployed kernels since the order."""
     server, since = site.server, site.ordered_at
     check_equal(sum(it >= since for it in server.firmware_starts), firmware, "starts of the machine")
     check_equal(len(server.lines(FIRMWARE_LINE, since)), firmware, "the firmware's lines on the console")
     check_equal(len(server.lines(KERNEL_LINE, since)), kernels, "starts of a deployed kernel")
     resets = [json.loads(it.body)["ResetType"] for it in server.requests(since) if it.path.endswith(".Reset")]
-    allowed = [["ForceOff", "On"] * firmware, ["ForceRestart"] * firmware]
-    check(resets in allowed, f"expected the requests for {firmware} firmware boots at the BMC, found {resets}")
+    check_equal(resets, ["ForceOff", "On"] * firmware if by_bmc else [], "the power requests at the BMC")
 
 
 def check_loader(site: Site, *, is_kexec: bool) -> None:
@@ -225,7 +224,28 @@ def killed_conductor(fixture: Fixture) -> None:
     deploy_silent_system(fixture, kills_conductor=True)
 
 
+def own_reset(fixture: Fixture) -> None:
+    """The system resets itself after the kexec. Its user data may outlast `kexec_seconds`."""
+    disk = image("grub")
+    site = Site(*fixture, f"--driver-info=kexec_seconds={SILENT_SECONDS}")
+    waiting = "the user data is waiting"
+    pause = f"  - echo {waiting} >/dev/console\n  - until test -e /run/proceed; do sleep 1; done\n"
+    site.write("user-data", USER_DATA.replace("runcmd:\n", f"runcmd:\n{pause}"))
+    site.server.resets_itself = True
+    site.order("deploy", *site.deploy_options(disk), "--kexec")
+    timeout_at = site.expect(KERNEL_LINE).at + SILENT_SECONDS
+    check(site.expect(waiting).at < timeout_at, "the user data began too late to test the timeout")
+    time.sleep(max(0, timeout_at + 15 - time.time()))
+    check_boots(site, firmware=1, kernels=2, by_bmc=False)
+    site.log_in()
+    check_loader(site, is_kexec=False)
+    site.ssh("sudo touch /run/proceed")
+    check_user_data(site, site.ssh(f"cat {BOOT_ID}"))
+    check_records(site, [LOADED, STARTED], ["requested", "loaded", "started"])
+    check_boots(site, firmware=1, kernels=2, by_bmc=False)
+
+
 if __name__ == "__main__":
     layouts = [grub, boot_partition, xfs, blscfg, systemd_boot, uki]
-    fallbacks = [refused_kernel, unknown_variable, silent_system, killed_conductor]
+    fallbacks = [refused_kernel, unknown_variable, silent_system, killed_conductor, own_reset]
     sys.exit(suite.main("kexec", __doc__, layouts + fallbacks, lambda lab, ramdisk: (lab, ramdisk)))

@@ -74,6 +74,8 @@ class Server(System):
         self.network_boot: Callable[[], list[str]] = list
         # Takes the link down from a deployed kernel's first line to the firmware's next start.
         self.loses_network = False
+        # Resets the machine once, at a deployed kernel's first line.
+        self.resets_itself = False
         self.firmware_starts: list[float] = []
         self._lines: list[Line] = []
         self._lines_read = 0
@@ -159,3 +161,6 @@ class Server(System):
         print(f"{line.at - self.firmware_starts[0]:7.2f} {line.text}", file=self._history)
         if self.loses_network and re.search(KERNEL_LINE, line.text):
             run("ip", "link", "set", "dev", LINK, "down")
+        if self.resets_itself and re.search(KERNEL_LINE, line.text):
+            self.resets_itself = False
+            self._machine.power_off()
