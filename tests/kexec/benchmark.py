@@ -61,10 +61,10 @@ def print_profile(site: Site, first_line: float) -> None:
         steps.append([f"{step['interface']}.{step['name']}", f"{began - start:.2f} s", f"{ended - began:.2f} s"])
     print_table(steps)
 
-    jumps = [it.at for it in site.server.lines(JUMP_LINE, start) if it.at < first_line]
-    check(jumps, f"the agent did not print `{JUMP_LINE}`")
-    jump = jumps[-1]
-    print(f"The agent jumps at {jump - start:.2f} s. The first line follows {first_line - jump:.2f} s later.\n")
+    last = [it for it in site.server.lines("bessemer_agent", start) if it.at < first_line][-1]
+    # The jump can overtake the process that copies the agent's log to the console.
+    event = "The agent jumps" if JUMP_LINE in last.text else "The agent's line about its jump was lost. Its last one is"
+    print(f"{event} at {last.at - start:.2f} s. The first line follows {first_line - last.at:.2f} s later.\n")
 
     requests = site.server.requests(start)
     rows = [["BMC request", "at", "takes"]]
