@@ -43,6 +43,8 @@ def operations(lab: Lab) -> None:
         case(f"operation list {options}", output=shown)
     for setting in ("boot_seconds=600", "boot_seconds=0", "allocations.exclude_critical_health=true"):
         case(f"cluster settings {setting}")
+    if lab.has("node rebuild", "--kexec"):
+        case(f"node rebuild n {a} --kexec --wait --no-wait-for-digest", "n")
 
 
 def checked_manifests(lab: Lab) -> None:
