@@ -22,6 +22,7 @@ mod network;
 mod parts;
 mod power;
 mod source_rights;
+mod sparse;
 mod storage;
 mod stored;
 pub(crate) mod system;
@@ -31,7 +32,6 @@ mod work;
 
 use std::sync::Arc;
 
-use crate::machine::legacy;
 use crate::model::ids::{NodeId, NodeName};
 use crate::model::network::Attachment;
 use crate::model::node::{
@@ -121,6 +121,7 @@ impl NodeRecord {
         let node = Arc::make_mut(&mut self.node);
         if change.is_known_at_its_level() {
             parts.fold(node, change);
+            parts.network.shrink();
         }
         node.version = change.record.sequence;
         node.updated_at = change.record.at;
@@ -156,11 +157,11 @@ impl NodeRecord {
         if self.parts.is_some() || storage != Storage::default() || !tenures.is_empty() {
             let parts = Arc::make_mut(self.parts.get_or_insert_default());
             parts.released_view.take();
-            parts.legacy = legacy::Storage::default();
-            parts.tenancy = legacy::Tenancy::default();
+            parts.legacy = Default::default();
+            parts.tenancy = Default::default();
             parts.current = storage;
             parts.tenures = tenures;
-            parts.network = network;
+            parts.network = network.into();
         }
     }
 

@@ -8,6 +8,7 @@ use super::firmware::FirmwareUpdates;
 use super::identity::Identity;
 use super::inheritance::Inheritance;
 use super::source_rights::{self, RightsById};
+use super::sparse::Sparse;
 use super::tenures::{Tenures, deployments};
 use super::warnings::{self, Warnings};
 use super::work::Work;
@@ -26,14 +27,14 @@ pub(crate) struct Parts {
     pub(crate) agent: Agent,
     /// Of this and `legacy`, one is empty; see [`Self::storage`].
     pub(crate) current: Storage,
-    pub(crate) legacy: legacy::Storage,
+    pub(crate) legacy: Sparse<legacy::Storage>,
     pub(crate) inheritance: Inheritance,
     pub(crate) is_power_from_backup: bool,
     pub(crate) seen_boot: Option<SeenBoot>,
     pub(crate) firmware: FirmwareUpdates,
-    pub(crate) network: Attachment,
+    pub(crate) network: Sparse<Attachment>,
     /// Of this and `tenures`, one is empty; see [`Self::tenancy`].
-    pub(crate) tenancy: legacy::Tenancy,
+    pub(crate) tenancy: Sparse<legacy::Tenancy>,
     pub(crate) tenures: Tenures,
     pub(crate) source_rights: RightsById,
     pub(crate) erasure: Erasures,
@@ -57,16 +58,16 @@ impl Parts {
 
     /// The record of the disks and the system, by the rules of this level.
     pub(crate) fn storage(&self, level: FeatureLevel) -> &dyn StorageRecord {
-        if is_legacy(level) { &self.legacy } else { &self.current }
+        if is_legacy(level) { &*self.legacy } else { &self.current }
     }
 
     pub(super) fn storage_mut(&mut self, level: FeatureLevel) -> &mut dyn StorageRecord {
-        if is_legacy(level) { &mut self.legacy } else { &mut self.current }
+        if is_legacy(level) { &mut *self.legacy } else { &mut self.current }
     }
 
     /// The record of the tenants, by the rules of this level.
     pub(crate) fn tenancy(&self, level: FeatureLevel) -> &dyn TenancyRecord {
-        if is_legacy(level) { &self.tenancy } else { &self.tenures }
+        if is_legacy(level) { &*self.tenancy } else { &self.tenures }
     }
 
     /// The deployments whose requests are recorded: the node's, the intact one, and the one from
@@ -131,7 +132,7 @@ impl Parts {
     /// A subject that reads another one comes before it.
     fn fold_subjects(&mut self, node: &mut Node, change: &NodeChange<'_>) {
         let storage: &mut dyn StorageRecord =
-            if is_legacy(change.level) { &mut self.legacy } else { &mut self.current };
+            if is_legacy(change.level) { &mut *self.legacy } else { &mut self.current };
         source_rights::fold(&mut self.source_rights, node, storage.previous_deployment(), change);
         self.firmware.fold(node, &self.work.step_notes, change);
         warnings::fold(&mut self.warnings, node, change);
@@ -200,8 +201,8 @@ impl Parts {
             firmware_digest: digest,
             has_restarted,
             inspected_at,
-            network,
-            handover: tenancy,
+            network: network.into_inner(),
+            handover: tenancy.into_inner(),
             tenures,
             inheritance,
             duplicate,
@@ -212,7 +213,11 @@ impl Parts {
             agent_boot: boot,
             kexec,
             source_rights,
-            ..if current == Storage::default() { legacy.into() } else { current.into() }
+            ..if current == Storage::default() {
+                legacy.into_inner().into()
+            } else {
+                current.into()
+            }
         }
     }
 
@@ -239,7 +244,7 @@ impl Parts {
                 kexec: stored.kexec,
             },
             current,
-            legacy,
+            legacy: legacy.into(),
             inheritance: stored.inheritance,
             is_power_from_backup: stored.is_power_from_backup,
             seen_boot: stored.seen_boot,
@@ -249,8 +254,8 @@ impl Parts {
                 digest: stored.firmware_digest,
                 has_restarted: stored.has_restarted,
             },
-            network: stored.network,
-            tenancy: stored.handover,
+            network: stored.network.into(),
+            tenancy: stored.handover.into(),
             tenures: stored.tenures,
             source_rights: stored.source_rights,
             erasure: Erasures { last: stored.last_erasure, ordered_by: stored.cleaning_ordered_by },
@@ -263,5 +268,15 @@ impl Parts {
             warnings: stored.warnings,
             released_view: OnceLock::new(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    /// A member holds one for each node, and two while it writes a snapshot.
+    #[test]
+    fn parts_fit_an_allocation_of_1536_bytes() {
+        let counters_bytes = 2 * size_of::<usize>();
+        assert!(size_of::<super::Parts>() + counters_bytes <= 1536);
     }
 }

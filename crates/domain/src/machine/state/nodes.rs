@@ -126,7 +126,7 @@ impl State {
 
     /// The attachment of each node.
     pub(crate) fn attachments(&self) -> impl Iterator<Item = (NodeId, &Attachment)> {
-        self.records.iter().map(|(id, record)| (*id, &record.parts().network))
+        self.records.iter().map(|(id, record)| (*id, &*record.parts().network))
     }
 
     /// The settings of the node's switch ports, and its VIFs.

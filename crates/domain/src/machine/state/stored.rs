@@ -55,7 +55,7 @@ struct Stored {
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     rollout_terms: OrdMap<RolloutId, Terms>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    facts: BTreeMap<NodeId, StoredParts>,
+    facts: BTreeMap<NodeId, Facts>,
     ports: OrdMap<PortId, Port>,
     deleted_ports: OrdMap<PortId, u64>,
     conductors: OrdMap<ConductorId, Conductor>,
@@ -120,6 +120,36 @@ impl Serialize for State {
     }
 }
 
+/// A node's [`StoredParts`]. Those are large, so they are built for one node at a time.
+enum Facts {
+    Live(NodeRecord),
+    Read(Box<StoredParts>),
+}
+
+impl Facts {
+    fn into_stored(self) -> StoredParts {
+        match self {
+            Self::Live(record) => record.parts().to_stored(),
+            Self::Read(parts) => *parts,
+        }
+    }
+}
+
+impl Serialize for Facts {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Live(record) => record.parts().to_stored().serialize(serializer),
+            Self::Read(parts) => parts.serialize(serializer),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Facts {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Box::deserialize(deserializer).map(Self::Read)
+    }
+}
+
 impl<'de> Deserialize<'de> for State {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Stored::deserialize(deserializer).map(Self::from)
@@ -150,9 +180,11 @@ impl From<State> for Stored {
             http_urls: state.http_urls,
             automated_clean: state.automated_clean,
             rollout_terms: state.rollout_terms,
-            facts: parts()
-                .map(|(id, it)| (id, it.to_stored()))
-                .filter(|it| it.1 != empty)
+            facts: state
+                .records
+                .iter()
+                .filter(|(_, record)| record.parts().to_stored() != empty)
+                .map(|(id, record)| (*id, Facts::Live(record.clone())))
                 .collect(),
             ports: state.ports.known,
             deleted_ports: state.ports.deleted,
@@ -196,7 +228,7 @@ impl From<Stored> for State {
                 id,
                 NodeRecord::from_stored(
                     node,
-                    stored.facts.remove(&id),
+                    stored.facts.remove(&id).map(Facts::into_stored),
                     progress,
                     stored.feature_level,
                 ),
