@@ -119,7 +119,7 @@ impl Read for Growing<'_> {
             if length > 0 || self.is_stopped.load(Ordering::Relaxed) {
                 return Ok(length);
             }
-            std::thread::sleep(POLL_INTERVAL);
+            std::thread::park_timeout(POLL_INTERVAL);
         }
     }
 }
@@ -152,10 +152,10 @@ mod tests {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(&pack[..10]).unwrap();
         let head_start = HeadStart::begin(file.path().to_owned(), Algorithm::Sha256).unwrap();
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::park_timeout(POLL_INTERVAL);
         file.write_all(&[&pack[10..], b"not a frame"].concat()).unwrap();
         while !head_start.thread.is_finished() {
-            std::thread::sleep(POLL_INTERVAL);
+            std::thread::park_timeout(POLL_INTERVAL);
         }
         head_start
     }

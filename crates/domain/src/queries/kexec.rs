@@ -96,17 +96,21 @@ fn of_plan(plan: &Plan) -> Option<FirmwareBoot> {
     if !has(Step::TearDownAgent) || !has(Step::BootInstance) {
         return Some(FirmwareBoot::NoAgent);
     }
-    let of_step = |step: &Step| match step.kind() {
-        StepKind::MoveNetwork(_) => Some(FirmwareBoot::TenantNetwork),
-        StepKind::PowerOff(_) => Some(FirmwareBoot::NoAgent),
-        StepKind::Plugin(plugin) if plugin.step == INJECT_FILES => None,
-        StepKind::Firmware(_) | StepKind::Plugin(_) | StepKind::RunPlaybook => {
-            Some(FirmwareBoot::Step(step.to_string()))
-        }
-        _ => None,
-    };
     let reason = plan.steps.iter().find_map(|it| of_step(&it.step));
     reason.or_else(|| (!has(Step::WriteConfigdrive)).then_some(FirmwareBoot::NoConfigDrive))
+}
+
+fn of_step(step: &Step) -> Option<FirmwareBoot> {
+    let is_plugin = step.requested().is_some_and(|it| it.step != INJECT_FILES);
+    if step.network().is_some() {
+        Some(FirmwareBoot::TenantNetwork)
+    } else if matches!(step.kind(), StepKind::PowerOff(_)) {
+        Some(FirmwareBoot::NoAgent)
+    } else if is_plugin || matches!(step.kind(), StepKind::Firmware(_) | StepKind::RunPlaybook) {
+        Some(FirmwareBoot::Step(step.to_string()))
+    } else {
+        None
+    }
 }
 
 fn of_machine(state: &State, node: &Node, agent_mode: Option<BootMode>) -> Option<FirmwareBoot> {
