@@ -25,7 +25,7 @@ pub fn obstacle(spec: &DeploymentSpec) -> Option<&'static str> {
     user_data(&drive).find_map(of_user_data)
 }
 
-/// Why the call after a kexec may not be made. A doubt is enough, because it costs only a boot.
+/// The reason why a system may not call after a kexec. A doubt is enough: it costs only a boot.
 #[must_use]
 pub fn kexec_obstacle(spec: &DeploymentSpec) -> Option<&'static str> {
     user_data(&spec_to_proto(spec).config_drive?).any(may_prevent_call).then_some(

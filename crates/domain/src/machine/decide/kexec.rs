@@ -8,7 +8,7 @@ use crate::model::order::Terms;
 use crate::model::{FeatureLevel, Invalid, Rejection};
 
 /// The request for kexec, if `events` order a deployment and the terms or the node ask for it. The
-/// node's setting is read only now, so that all steps of the deployment agree on it.
+/// node's request is read only now, so that all steps of the deployment agree on it.
 pub(super) fn requested(
     state: &State,
     terms: &Terms,
