@@ -171,7 +171,8 @@ pub(crate) fn duration(text: &str) -> Result<Duration, ArgumentError> {
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Mutation {
     /// Idempotency key: a retry with the same id returns the first outcome for 10 minutes. After
-    /// that, an order is refused for as long as its operation is kept. Default: a random one.
+    /// that, a repeated operation is refused for as long as the first is kept. Default: a random
+    /// one.
     #[arg(long, value_name = "UUID", help_heading = "Safety")]
     command_id: Option<Uuid>,
 }
@@ -192,7 +193,7 @@ impl Mutation {
 /// Refuses the request when the node has changed since it was read.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Version {
-    /// Update only if the node still has this version.
+    /// Update only if the resource still has this version.
     #[arg(
         long,
         value_name = "N",

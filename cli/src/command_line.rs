@@ -89,7 +89,7 @@ struct Global {
         help_heading = "Global options"
     )]
     output: Format,
-    /// Caller name for the event history, if the cluster requires neither certificates nor tokens.
+    /// Caller name for the event history, if the site requires neither certificates nor tokens.
     #[arg(long, env = "BESSEMER_ACTOR", global = true, help_heading = "Global options")]
     actor: Option<String>,
     /// At a terminal, show the preview of a destructive command, and ask. `init`, `context save` and
@@ -166,19 +166,19 @@ enum Command {
     /// Follow, verify, export and replay the event history.
     #[command(subcommand)]
     Event(EventCommand),
-    /// Manage cluster members, snapshots and backups.
+    /// Manage the site's settings, voters, snapshots and backups.
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// List, add and retire hosts, and renew their certificates.
     #[command(subcommand)]
     Host(HostCommand),
-    /// List, show and wait for the operations that orders have started.
+    /// List, show, wait for and cancel operations.
     #[command(subcommand)]
     Operation(OperationCommand),
     /// List, drain, resume and forget conductors.
     #[command(subcommand)]
     Conductor(ConductorCommand),
-    /// Check members, conductors, image caches and nodes, and suggest fixes.
+    /// Check the site's services and nodes, and suggest fixes.
     Doctor(Doctor),
     /// Create a certificate authority and issue certificates.
     #[command(subcommand)]
@@ -189,16 +189,16 @@ enum Command {
     /// Issue, list and revoke access tokens.
     #[command(subcommand)]
     Token(TokenCommand),
-    /// Run a whole cluster in this process, for development
+    /// Run a whole site in this process, for development
     Dev(Dev),
-    /// Start a temporary cluster, deploy an image to simulated machines and verify their disks.
+    /// Start a temporary site, deploy an image to simulated machines and verify their disks.
     Demo(Demo),
-    /// Manage contexts: saved cluster addresses and credentials.
+    /// Manage contexts: saved site addresses and credentials.
     #[command(subcommand)]
     Context(ContextCommand),
     /// Collect diagnostics into one archive.
     SupportBundle(SupportBundle),
-    /// Show the versions of this program and of the cluster's processes.
+    /// Show the versions of this program and of the site's processes.
     Version(Version),
     /// Write manual pages, one for each command
     Manual {

@@ -28,7 +28,7 @@ const TOKEN_VARIABLE: &str = "BESSEMER_TOKEN";
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Credentials {
-    /// The cluster's CA certificate (PEM); URLs must then use https://.
+    /// The site's CA certificate (PEM); URLs must then use https://.
     #[arg(long, env = "BESSEMER_CA_FILE", value_name = "FILE", global = true)]
     ca_file: Option<PathBuf>,
     /// Client certificate (PEM).
@@ -40,7 +40,7 @@ pub(crate) struct Credentials {
     /// File with an access token; BESSEMER_TOKEN can hold the token instead.
     #[arg(long, env = "BESSEMER_TOKEN_FILE", value_name = "FILE", global = true)]
     token_file: Option<PathBuf>,
-    /// Refuse members of any other cluster; `cluster status` shows the id.
+    /// Refuse hosts of any other site; `cluster status` shows the id.
     #[arg(long, env = "BESSEMER_CLUSTER_ID", value_name = "UUID", global = true)]
     cluster_id: Option<uuid::Uuid>,
 }

@@ -44,7 +44,7 @@ pub(crate) struct ProbeArguments {
     /// addresses are kept
     #[arg(long, value_name = "FILE")]
     record: Option<PathBuf>,
-    /// Have a conductor of the cluster read the BMC, instead of this computer
+    /// Have a conductor of the site read the BMC, instead of this computer
     #[arg(long, conflicts_with = "record")]
     from_conductor: bool,
     /// Conductor group to use with --from-conductor

@@ -70,12 +70,12 @@ pub(crate) enum OperationCommand {
     },
     /// Show an operation. With --wait, exit with code 1 unless it succeeds.
     Show {
-        /// Id of the operation, which is the command id of the order.
+        /// Id of the operation, which is the --command-id that started it.
         operation: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Abort an operation, and no other order on its node. One that has ended stays as it is.
+    /// Abort an operation, and never a later one on its node. One that has ended stays as it is.
     Cancel {
         /// Id of the operation.
         operation: String,

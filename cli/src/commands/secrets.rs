@@ -11,7 +11,7 @@ use crate::session::Session;
 /// `bessemer secrets`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SecretsCommand {
-    /// Print a new key as a line for the `secret_keys_file` of members and conductors.
+    /// Print a new key as a line for the `secret_keys_file` of API services and conductors.
     Key,
     /// Seal all node secrets with the newest key, including unencrypted ones.
     Rotate {

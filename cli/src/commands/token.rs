@@ -44,16 +44,16 @@ const TOKENS: View<v1::AccessToken> = View {
 /// `bessemer token`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Issue a token that all members accept; it is shown only once. Without a cluster, print its
-    /// line for `token_file`.
+    /// Issue a token that all hosts accept; it is shown only once. Without a site, print its line
+    /// for `token_file`.
     Issue(Issue),
-    /// List tokens, including those in the members' token files.
+    /// List tokens, including those in the hosts' token files.
     List {
         /// List the tokens with which a host can join, by the name of their issuer.
         #[arg(long)]
         join: bool,
     },
-    /// Revoke tokens on all members.
+    /// Revoke tokens on all hosts.
     Revoke {
         /// A holder's name, for all their tokens and the join tokens issued with those; or an id
         /// from `token list` or `token list --join`.
@@ -74,7 +74,7 @@ pub(crate) struct Issue {
     /// Validity period, such as 90d. Default: until it is revoked.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     valid_for: Option<Duration>,
-    /// Contact no cluster, and only print the line for `token_file`.
+    /// Contact no site, and only print the line for `token_file`.
     #[arg(long)]
     offline: bool,
 }

@@ -11,7 +11,7 @@ const OWN: &str = env!("CARGO_PKG_VERSION");
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Version {
-    /// Show only this program's version, and contact no cluster.
+    /// Show only this program's version, and contact no site.
     #[arg(long)]
     client: bool,
 }

@@ -61,8 +61,8 @@ struct Contexts {
 /// `bessemer context`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContextCommand {
-    /// Save this call's cluster and credentials under a name:
-    /// `bessemer context save prod --api URL --ca-file FILE`.
+    /// Save this call's site and credentials under a name: `bessemer context save prod --api URL
+    /// --ca-file FILE`.
     Save { name: String },
     /// Set the default context. The flags --context and --api and their environment variables
     /// override it. It keeps a --confirm that is given here.

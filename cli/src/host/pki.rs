@@ -38,7 +38,7 @@ pub(crate) struct Init {
 pub(crate) struct Issue {
     /// Role: member, conductor, image-cache, agent, admin, operator, auditor or reader.
     role: String,
-    /// The name: a conductor's id, a member's number, or a person's name
+    /// The name: a conductor's id, a `member_id`, or a person's name
     name: String,
     /// Directory of the certificate authority.
     #[arg(long, value_name = "DIR", default_value = "pki")]

@@ -11,7 +11,7 @@ use clap::Parser;
 #[command(about = None, long_about = None)]
 pub struct HostConfig {
     /// Listens for LLDP. An inspection waits for the switches until this long after the agent's
-    /// start. Default: disabled.
+    /// start; 0 disables both.
     #[arg(
         long,
         env = "BESSEMER_AGENT_LLDP_WAIT_SECONDS",
@@ -19,7 +19,7 @@ pub struct HostConfig {
         value_name = "SECONDS"
     )]
     pub lldp_wait_seconds: u64,
-    /// HTTP proxy for images and files that the agent downloads from outside the cluster.
+    /// HTTP proxy for images and files that the agent downloads from outside the site.
     #[arg(long, env = "BESSEMER_AGENT_PROXY", value_name = "URL", hide_env_values = true)]
     pub proxy: Option<String>,
     /// Hosts, domains (with subdomains), addresses and networks that bypass --proxy.
@@ -31,7 +31,7 @@ pub struct HostConfig {
 #[derive(Debug, Clone, Parser)]
 #[command(name = "bessemer-agent", version)]
 pub struct Config {
-    /// gRPC address of a member of the API, such as `http://10.0.0.1:6385`; repeat it for each.
+    /// gRPC address of an API service, such as `http://10.0.0.1:6385`; repeat it for each.
     #[arg(
         long = "api-url",
         env = "BESSEMER_API_URLS",

@@ -24,15 +24,15 @@ pub use site::{AgentConfig, DeployConfig};
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// This member's id; must be listed in `members`.
+    /// This API service's id; must be listed in `members`.
     pub member_id: u64,
-    /// Directory of the ledger.
+    /// Directory of the site's state and event history.
     pub data_dir: PathBuf,
-    /// gRPC listen address for clients, conductors, agents and other members.
+    /// gRPC listen address for clients, conductors, agents and other API services.
     #[serde(default = "default_listen")]
     pub listen: SocketAddr,
-    /// All members, including this one. A member with an empty `data_dir` asks them whether a
-    /// cluster exists; if all are new, they form one.
+    /// All API services, including this one. One with an empty `data_dir` asks the others whether a
+    /// site exists; if all are new, they form one.
     pub members: Vec<Member>,
     /// gRPC URLs of the image caches. Their order has no effect: a hash of an image's source
     /// decides which is asked first. Without one, image requests are refused.
@@ -60,10 +60,10 @@ pub struct Config {
     #[serde(default)]
     pub rest_keystone: Option<KeystoneConfig>,
     /// Base URL of links in REST responses, such as `https://metal.example.org:6385`. If unset: the
-    /// request's host, with `https` if the member has certificates.
+    /// request's host, with `https` if the service has certificates.
     #[serde(default)]
     pub rest_public_endpoint: Option<String>,
-    /// URL prefixes, ending in `/`, from which the member may fetch a config drive named in a
+    /// URL prefixes, ending in `/`, from which the service may fetch a config drive named in a
     /// provision request.
     #[serde(default)]
     pub rest_configdrive_urls: Vec<String>,
@@ -79,17 +79,17 @@ pub struct Config {
     /// Delete published events after this many days. If unset, events are kept forever.
     #[serde(default)]
     pub event_retention_days: Option<NonZeroU32>,
-    /// Maximum lag of reads with `stale_ok`; a member that is further behind refuses them. If
-    /// unset, they are always answered, even without a leader.
+    /// Maximum lag of reads with `stale_ok`; a host that is further behind refuses them. If unset,
+    /// they are always answered, even without a leader.
     #[serde(default)]
     pub staleness_max_milliseconds: Option<u32>,
     /// File of keys from `bessemer secrets key`, newest first, that seal node secrets before they
-    /// enter the log. Use the same file on all members and conductors. If unset, secrets are stored
-    /// unencrypted.
+    /// enter the log. Use the same file for all API services and conductors. If unset, secrets are
+    /// stored unencrypted.
     #[serde(default)]
     pub secret_keys_file: Option<PathBuf>,
     /// Hardware type of nodes created for unknown machines whose agent calls in; off if unset.
-    /// Anyone who can reach a member can then create nodes in state `enroll`.
+    /// Anyone who can reach the API can then create nodes in state `enroll`.
     #[serde(default)]
     pub discovery_driver: Option<String>,
     /// Default for new nodes: whether automated cleaning erases all data on all disks. A site
@@ -129,9 +129,9 @@ pub struct Config {
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
-    /// The member's id, which never changes.
+    /// The service's `member_id`, which never changes.
     pub id: u64,
-    /// `host:port` of the member's gRPC listener.
+    /// `host:port` of its gRPC listener.
     pub address: String,
 }
 

@@ -16,7 +16,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// `EX_CONFIG`: a restart would not help, and the systemd unit makes none.
 const EXIT_REFUSED: u8 = 78;
 
-/// A Bessemer API member: serves requests and replicates the ledger.
+/// The API service: serves requests and replicates the site's state.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {

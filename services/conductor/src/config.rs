@@ -20,15 +20,15 @@ pub struct Config {
     /// The conductor manages only nodes of this group.
     #[serde(default)]
     pub conductor_group: String,
-    /// gRPC addresses of all members of the API, such as `http://10.0.0.1:6385`.
+    /// gRPC addresses of all API services, such as `http://10.0.0.1:6385`.
     pub api_urls: Vec<String>,
     /// gRPC addresses of the image caches.
     pub image_caches: Vec<String>,
     /// Listen address for agent sessions.
     #[serde(default = "default_listen")]
     pub listen: SocketAddr,
-    /// URL at which agents and members reach `listen`, such as `http://10.0.1.1:6386`. If unset,
-    /// the bound address.
+    /// URL at which agents and API services reach `listen`, such as `http://10.0.1.1:6386`. If
+    /// unset, the bound address.
     pub advertised_address: Option<String>,
     /// Event publishing to NATS JetStream; off if unset.
     pub nats: Option<NatsConfig>,
@@ -70,7 +70,7 @@ pub struct Config {
     /// Reading sensors and event logs.
     #[serde(default)]
     pub sensors: SensorsConfig,
-    /// File of keys that unseal node secrets; the same as the members'.
+    /// File of keys that unseal node secrets; the same as the API services'.
     #[serde(default)]
     pub secret_keys_file: Option<PathBuf>,
     /// Certificates for outgoing connections and all listeners except `http`.
@@ -232,7 +232,7 @@ pub struct HttpConfig {
     /// and the ISO.
     #[serde(default)]
     pub ramdisk_dir: Option<PathBuf>,
-    /// The members' URLs as machines reach them, for a ramdisk that was built without any. Default:
+    /// The API's URLs as machines reach them, for a ramdisk that was built without any. Default:
     /// `api_urls`.
     #[serde(default)]
     pub ramdisk_api_urls: Option<Vec<String>>,

@@ -40,13 +40,13 @@ pub(crate) struct Backup {
 pub(crate) struct Restore {
     /// Backup file to restore
     file: PathBuf,
-    /// Directory of the new member, as in its configuration; must be new or empty
+    /// The API service's `data_dir`; must be new or empty
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Id of the new member, as in its configuration
+    /// The API service's `member_id`
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     member_id: u64,
-    /// HOST:PORT of its listener, as other members will reach it
+    /// Its listener, as other hosts will reach it
     #[arg(long, value_name = "HOST:PORT")]
     address: String,
 }

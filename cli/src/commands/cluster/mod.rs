@@ -29,22 +29,22 @@ use crate::session::Session;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Show members, leader, conductors, versions, feature level and node counts by state.
+    /// Show hosts, leader, conductors, versions, feature level and node counts by state.
     Status,
-    /// Add a member as a learner, which replicates the log but does not vote.
+    /// Add an API service as a learner, which replicates the log but does not vote.
     Add {
-        /// The member's `member_id`.
+        /// The API service's `member_id`.
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
-        /// HOST:PORT of its listener, as the other members reach it
+        /// HOST:PORT of its listener, as the other hosts reach it
         address: String,
     },
     /// Promote a learner that has caught up to a voter.
     Promote {
-        /// Id of the member.
+        /// The API service's `member_id`.
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
-        /// Wait until the member has caught up.
+        /// Wait until the learner has caught up.
         #[arg(long, help_heading = "Waiting")]
         wait: bool,
         /// Timeout for --wait, such as 90, 90s, 10m or 2h. Default: none.
@@ -52,31 +52,31 @@ pub(crate) enum ClusterCommand {
               help_heading = "Waiting")]
         timeout: Option<Duration>,
     },
-    /// Remove a member permanently. A leader first transfers its leadership.
+    /// Remove an API service permanently. A leader first transfers its leadership.
     Remove {
-        /// Id of the member.
+        /// The API service's `member_id`.
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
-        /// Remove the member even if that loses quorum; the cluster is then unavailable until
-        /// enough voters return.
+        /// Remove it even if that loses quorum; the site is then unavailable until enough voters
+        /// return.
         #[arg(long, help_heading = "Safety")]
         force: bool,
     },
     /// Transfer leadership to another voter.
     TransferLeader {
-        /// Id of the member.
+        /// The API service's `member_id`.
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
     },
-    /// Take a snapshot on the contacted member, so that it can truncate its log.
+    /// Take a snapshot on the contacted host, so that it can truncate its log.
     Snapshot,
     /// Write the event history and state to a file, and verify it.
     Backup(backup::Backup),
-    /// Restore a backup into the data directory of a new one-member cluster; the directory must not
-    /// be in use.
+    /// Restore a backup into the data directory of a new one-host site; the directory must not be
+    /// in use.
     Restore(backup::Restore),
-    /// Make a stopped member the only one, after the others were lost. On a host that `init` set
-    /// up, use `init --recover`.
+    /// Make a stopped API service the only voter, after the others were lost. On a host that `init`
+    /// set up, use `init --recover`.
     Recover(recover::Recover),
     /// List the nodes that are held since a restore, and what would happen to them.
     Holds,

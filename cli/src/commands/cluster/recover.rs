@@ -17,7 +17,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Recover {
-    /// The data directory of the surviving member, which must be stopped.
+    /// The data directory of the surviving API service, which must be stopped.
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
 }

@@ -26,7 +26,7 @@ pub(crate) struct Settings {
     /// the value from a file.
     #[arg(value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// Reset a setting to the value in the members' files, or to its default; repeatable.
+    /// Reset a setting to the value in the hosts' files, or to its default; repeatable.
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
     /// Whether nodes without an `automated_clean` of their own are erased before they are offered.

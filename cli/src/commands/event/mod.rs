@@ -27,7 +27,7 @@ pub(crate) enum EventCommand {
     Verify(verify::Verify),
     /// Verify the event history and write it to a file.
     Export(export::Export),
-    /// Show the cluster's state at a revision, from an exported history.
+    /// Show the site's state at a revision, from an exported history.
     Replay(replay::Replay),
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct Verify {
     /// A revision and hash from an earlier run, which the history must still contain; repeatable.
     #[arg(long = "against", value_name = "HASH@REVISION")]
     witnesses: Vec<Witness>,
-    /// Verify a file from `bessemer event export` instead of a cluster.
+    /// Verify a file from `bessemer event export` instead of a site.
     #[arg(long)]
     file: Option<PathBuf>,
 }

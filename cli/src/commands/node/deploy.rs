@@ -48,7 +48,7 @@ pub(crate) struct Deploy {
 /// `node rebuild`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rebuild {
-    /// URL, path, or name or id of a prepared image. Default: the same bytes as before.
+    /// URL, file, or name or id of a prepared image. Default: the same bytes as before.
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
     image: Option<String>,
     #[command(flatten)]

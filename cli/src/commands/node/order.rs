@@ -40,11 +40,11 @@ pub(crate) async fn send(client: &Client, order: NodeOrder) -> Result<Node, Erro
 pub(crate) struct Order {
     #[command(flatten)]
     pub(super) verb: Verb,
-    /// The facts that --dry-run printed; one for each node. The order is refused if the machine,
-    /// its occupant, its disks or the image have changed since
+    /// The value that --dry-run printed; one for each node. The operation is refused if the
+    /// machine, who uses it, its disks or the image have changed since
     #[arg(long, value_name = "FACTS", value_delimiter = ',')]
     expect: Vec<String>,
-    /// Refuse the order unless the node has this allocation
+    /// Refuse the operation unless the node has this allocation
     #[arg(long, value_name = "NAME|ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     allocation: Option<String>,
     #[arg(skip)]

@@ -29,12 +29,12 @@ pub(crate) struct Selection {
     /// Names or ids. `rack1-n[01-40]` and `n[1,3,7-9]` stand for several
     #[arg(value_name = "NODE", required_unless_present = "select")]
     nodes: Vec<NodeRange>,
-    /// Select nodes instead, as in `state=available,trait!=CUSTOM_GPU,extra.rack in (r1,r2)`. An
-    /// order that deploys, or that selects by `state`, skips allocated nodes unless
+    /// Select nodes instead, as in `state=available,trait!=CUSTOM_GPU,extra.rack in (r1,r2)`. A
+    /// deployment, or an operation that selects by `state`, skips allocated nodes unless
     /// `allocated=true` or `allocated=any`.
     #[arg(long, value_name = "SELECTOR", conflicts_with = "nodes")]
     select: Option<Selector>,
-    /// Preview a destructive verb on each node, or else list the nodes, and change nothing.
+    /// Preview a destructive operation, or else list the nodes, and change nothing.
     #[arg(long)]
     dry_run: bool,
 }

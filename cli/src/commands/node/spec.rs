@@ -46,7 +46,7 @@ pub(crate) struct SpecArguments {
     #[arg(long, value_name = "true|false")]
     automated_clean: Option<bool>,
     /// Whether automated cleaning also erases all data on all disks, which can take days. A new
-    /// node defaults to the members' configuration.
+    /// node defaults to the site's setting.
     #[arg(long, value_name = "true|false")]
     erase_devices: Option<bool>,
     /// Free-form description.

@@ -33,10 +33,11 @@ pub(crate) struct Dev {
     /// Data directory, kept across restarts. Default: `~/.local/share/bessemer/dev`.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Listen address of the first member. Default: that of the previous run, or 127.0.0.1:6385.
+    /// Listen address of the first API service. Default: that of the previous run, or
+    /// 127.0.0.1:6385.
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
-    /// Number of members. Default: that of the previous run, or 1.
+    /// Number of API services. Default: that of the previous run, or 1.
     #[arg(long, value_name = "1|3", value_parser = ["1", "3"])]
     members: Option<String>,
     /// Listen address of the dashboard. Default: 127.0.0.1:6387, or any free port.

@@ -20,7 +20,7 @@ pub(crate) struct Serve {
     #[command(flatten)]
     dirs: HostDirs,
     /// Run only the host manager, because the other services have processes of their own. A new
-    /// host joins its cluster only without this option
+    /// host joins its site only without this option
     #[arg(long)]
     manager_only: bool,
 }

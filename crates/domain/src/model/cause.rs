@@ -48,16 +48,16 @@ causes! {
     ///
     /// Remedy: choose another node.
     NodeAllocated = "NODE_ALLOCATED", None;
-    /// The order needs a node without an allocation, and another order has deployed this one.
+    /// The operation needs a node without an allocation, and another has deployed this one.
     ///
     /// Remedy: choose another node.
     NodeInUse = "NODE_IN_USE", None;
-    /// The order's allocation exists, but the node is not, or no longer, its node.
+    /// The operation's allocation exists, but the node is not, or no longer, its node.
     ///
     /// Remedy: read the allocation, and use its node. If that has gone to another project, delete
     /// the allocation.
     AllocationMismatch = "ALLOCATION_MISMATCH", None;
-    /// The order's allocation has expired, was deleted, or never existed.
+    /// The operation's allocation has expired, was deleted, or never existed.
     ///
     /// Remedy: allocate again.
     AllocationEnded = "ALLOCATION_ENDED", None;
@@ -70,13 +70,13 @@ causes! {
     ///
     /// Remedy: retry with a new command id when more nodes are free, or relax the request.
     NotEnoughNodes = "NOT_ENOUGH_NODES", None;
-    /// The node got another deployment while the order was checked.
+    /// The node got another deployment while the request was checked.
     ///
     /// Remedy: read the node, and decide again.
     DeploymentChanged = "DEPLOYMENT_CHANGED", Some(Remedy::ReadAgain);
-    /// The order's `expected_facts` no longer hold, or none of them is this node's.
+    /// The request's `expected_facts` no longer hold, or none of them is this node's.
     ///
-    /// Remedy: preview the order again.
+    /// Remedy: preview the operation again.
     PreviewOutdated = "PREVIEW_OUTDATED", Some(Remedy::PreviewAgain);
     /// The node is held since a restore.
     ///
@@ -108,9 +108,9 @@ causes! {
     ///
     /// Remedy: omit the id, or choose a new one.
     IdUsed = "ID_USED", None;
-    /// The command id names the kept `operation`, so this order was accepted before.
+    /// The command id names the kept `operation`, so this request was accepted before.
     ///
-    /// Remedy: wait for that operation. For a new order, use a new command id.
+    /// Remedy: wait for that operation. For a new one, use a new command id.
     OperationExists = "OPERATION_EXISTS", Some(Remedy::FollowOperation);
     /// The `operation` cannot be stopped now: it is a single request to the BMC, or its work allows
     /// no `abort`.

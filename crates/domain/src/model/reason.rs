@@ -92,7 +92,7 @@ reasons! {
     ChunkRefused = "CHUNK_REFUSED",
         "Run `bessemer image verify`. If the cached image is intact, check the network path and \
          the machine's memory.";
-    /// The cluster rejected a conductor's update, usually because its claim had ended.
+    /// The API rejected a conductor's update, usually because its claim had ended.
     ClaimLost = "CLAIM_LOST",
         "Check the conductors with `bessemer conductor list`, and retry.";
     /// The runbook of automated cleaning is missing, has changed, or does not suit the node.
@@ -112,7 +112,7 @@ reasons! {
     /// The step needs a deployment, but the node has none.
     DeploymentMissing = "DEPLOYMENT_MISSING",
         "Deploy again. If the error persists, report a bug.";
-    /// The agent found other disks than the order's preview has shown.
+    /// The agent found other disks than the operation's preview has shown.
     DisksChanged = "DISKS_CHANGED",
         "Repeat the `--dry-run`, which now shows the current disks.";
     /// Cleaning found fewer disks than the machine had, or than its BMC lists.
@@ -138,7 +138,7 @@ reasons! {
     EraseIncomplete = "ERASE_INCOMPLETE",
         "`bessemer node erase-report` lists each medium. Repair or remove the failed ones, or \
          exclude them with properties.skip_block_devices, and clean the node again.";
-    /// The cluster's feature level is too low to record a boot setting change.
+    /// The site's feature level is too low to record a boot setting change.
     FeatureLevelTooLow = "FEATURE_LEVEL_TOO_LOW",
         "Upgrade all members, and deploy again.";
     /// The agent cannot write an injected file to the deployed system.
@@ -428,7 +428,7 @@ reasons! {
     RestoreHold = "RESTORE_HOLD",
         "Check what the machine holds. Run `bessemer cluster release`, and then `bessemer node \
          adopt --image IMAGE` to keep it or `bessemer node provide` to erase it.";
-    /// The cluster rejected the step's result as invalid.
+    /// The API rejected the step's result as invalid.
     ResultRefused = "RESULT_REFUSED",
         "Correct the source of the value named in the message, such as an inspection rule, and \
          retry.";
@@ -455,7 +455,7 @@ reasons! {
     SourceUnavailable = "SOURCE_UNAVAILABLE",
         "Check that the machine can fetch the URL in the message. For a cached image, check the \
          cache's `advertised_url` and `url_key_files`.";
-    /// The cluster rejected the deploy steps that the agent's plug-ins offer.
+    /// The API rejected the deploy steps that the agent's plug-ins offer.
     StepsRefused = "STEPS_REFUSED",
         "Correct the plug-ins' step descriptions as the message indicates, rebuild the ramdisk, \
          and deploy again.";
@@ -496,7 +496,7 @@ reasons! {
     /// Anaconda can neither unpack nor mount the live image. The machine was not touched.
     LiveImageUnusable = "LIVE_IMAGE_UNUSABLE",
         "Serve a tar archive or a file system image as the message describes, and deploy again.";
-    /// The steps or the protected disks have changed since the order's preview.
+    /// The steps or the protected disks have changed since the operation's preview.
     PreviewOutdated = "PREVIEW_OUTDATED",
         "Repeat the `--dry-run`, and give the order again.";
     /// The container lacks the label or the program of bootc. The disk is unchanged.

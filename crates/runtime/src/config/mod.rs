@@ -68,8 +68,8 @@ impl Settings {
 #[derive(Debug, Clone, Default, serde::Deserialize, serde::Serialize)]
 #[non_exhaustive]
 pub struct Binding {
-    /// The id from `bessemer cluster status`. Processes of any other cluster are refused. If unset,
-    /// a conductor keeps to the first cluster that it meets, and a cache serves any.
+    /// The id from `bessemer cluster status`. Processes of any other site are refused. If unset, a
+    /// conductor keeps to the first site that it meets, and a cache serves any.
     pub cluster_id: Option<uuid::Uuid>,
 }
 

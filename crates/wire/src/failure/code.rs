@@ -47,7 +47,7 @@ error_codes! {
     ///
     /// Remedy: choose another, or change the resource that holds it.
     AlreadyExists = "ALREADY_EXISTS", AlreadyExists;
-    /// The node's provision state does not allow the verb.
+    /// The node's provision state does not allow the operation.
     ///
     /// Remedy: use one of the verbs in `allowed`.
     IllegalTransition = "ILLEGAL_TRANSITION", FailedPrecondition;
@@ -55,7 +55,7 @@ error_codes! {
     ///
     /// Remedy: read it again and retry.
     VersionConflict = "VERSION_CONFLICT", Aborted;
-    /// The verb is not allowed in maintenance mode.
+    /// The operation is not allowed in maintenance mode.
     ///
     /// Remedy: run `bessemer node maintenance off NODE`.
     InMaintenance = "IN_MAINTENANCE", FailedPrecondition;
@@ -107,7 +107,7 @@ error_codes! {
     ///
     /// Remedy: none: the report is ignored.
     StepNotInProgress = "STEP_NOT_IN_PROGRESS", FailedPrecondition;
-    /// The rollout's state does not allow the verb.
+    /// The rollout's state does not allow the request.
     ///
     /// Remedy: check `bessemer rollout status`.
     RolloutNotRunning = "ROLLOUT_NOT_RUNNING", FailedPrecondition;
@@ -123,19 +123,19 @@ error_codes! {
     ///
     /// Remedy: check that no two machines share a MAC address. Abort and repeat the operation.
     AgentAlreadyBound = "AGENT_ALREADY_BOUND", PermissionDenied;
-    /// The cluster already has an id.
+    /// The site already has an id.
     ///
-    /// Remedy: none: the cluster keeps its id.
+    /// Remedy: none: the site keeps its id.
     ClusterAlreadyInitialised = "CLUSTER_ALREADY_INITIALISED", FailedPrecondition;
-    /// The member does not exist.
+    /// No API service has this id.
     ///
     /// Remedy: check the id with `bessemer cluster status`.
     MemberNotFound = "MEMBER_NOT_FOUND", NotFound;
-    /// Another member has this id or address.
+    /// Another API service has this id or address.
     ///
-    /// Remedy: remove that member first, or choose another id and address.
+    /// Remedy: remove that one first, or choose another id and address.
     MemberTaken = "MEMBER_TAKEN", AlreadyExists;
-    /// The member has not caught up, or is not a voter.
+    /// The API service has not caught up, or is not a voter.
     ///
     /// Remedy: wait until it has caught up, and promote it.
     MemberNotReady = "MEMBER_NOT_READY", FailedPrecondition;
@@ -147,13 +147,13 @@ error_codes! {
     ///
     /// Remedy: retry; the change is idempotent.
     ChangeUnfinished = "CHANGE_UNFINISHED", DeadlineExceeded;
-    /// The request needs a feature level that some member lacks.
+    /// The request needs a feature level that some host lacks.
     ///
-    /// Remedy: upgrade all members.
+    /// Remedy: upgrade all hosts.
     NotYetSupported = "NOT_YET_SUPPORTED", FailedPrecondition;
-    /// The cluster has no leader.
+    /// The site has no leader.
     ///
-    /// Remedy: retry. If it persists, start enough members for a quorum.
+    /// Remedy: retry. If it persists, start enough voters for a quorum.
     NoLeader = "NO_LEADER", Unavailable;
     /// The request timed out, and may or may not have taken effect.
     ///
@@ -165,9 +165,9 @@ error_codes! {
     NoConductorOnline = "NO_CONDUCTOR_ONLINE", Unavailable;
     /// No image cache answers.
     ///
-    /// Remedy: start one, and check the members' `image_caches`.
+    /// Remedy: start one, and check the API's `image_caches`.
     NoImageCache = "NO_IMAGE_CACHE", Unavailable;
-    /// The member cannot reach the node's conductor.
+    /// The API service cannot reach the node's conductor.
     ///
     /// Remedy: check the conductor's `advertised_address` and the network.
     ConductorUnreachable = "CONDUCTOR_UNREACHABLE", Unavailable;
@@ -199,9 +199,9 @@ error_codes! {
     ///
     /// Remedy: start at `first_revision`, or read an export.
     EventsDropped = "EVENTS_DROPPED", OutOfRange;
-    /// The member is shutting down.
+    /// The API service is shutting down.
     ///
-    /// Remedy: retry at another member.
+    /// Remedy: retry at another host.
     Stopping = "STOPPING", Unavailable;
     /// Stored data cannot be read or written.
     ///

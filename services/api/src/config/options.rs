@@ -23,8 +23,8 @@ const HEARTBEATS_PER_ELECTION_MIN: u64 = 6;
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct Options {
-    /// The id from `bessemer cluster status`. With it, the member never founds a cluster, and
-    /// refuses the data of any other.
+    /// The id from `bessemer cluster status`. With it, the service never founds a site, and refuses
+    /// the data of any other.
     pub cluster_id: Option<Uuid>,
     /// The URL of an HTTP proxy for config drives that REST requests give as URLs.
     pub proxy: Option<String>,
@@ -37,7 +37,8 @@ pub struct Options {
     /// The site setting of this name: whether an instance's project becomes its node's lessee.
     pub automatic_lessee: Option<bool>,
     /// The addresses in `members` are new, and replace those in the log. Remove the key once
-    /// `bessemer cluster status` shows them. On a site, `init --move` and the host manager do both.
+    /// `bessemer cluster status` shows them. On hosts that `init` set up, `init --move` and the
+    /// host manager do both.
     pub members_moved: bool,
     /// The site settings that the file states, even with their default value.
     #[serde(skip)]
@@ -51,7 +52,7 @@ pub struct Options {
 pub struct RaftConfig {
     /// The interval of the leader's heartbeats. If unset: the site's, at first 100.
     pub heartbeat_milliseconds: Option<u32>,
-    /// The least silence after which members elect a new leader. If unset: the site's, at first
+    /// The least silence after which voters elect a new leader. If unset: the site's, at first
     /// 1000.
     pub election_timeout_milliseconds: Option<u32>,
 }

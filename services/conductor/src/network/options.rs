@@ -30,8 +30,8 @@ pub(crate) enum OptionsError {
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct Options {
-    /// The id from `bessemer cluster status`. Processes of any other cluster are refused. If unset,
-    /// the conductor keeps to the first cluster that it meets.
+    /// The id from `bessemer cluster status`. Processes of any other site are refused. If unset,
+    /// the conductor keeps to the first site that it meets.
     pub cluster_id: Option<Uuid>,
     /// This host's address on the BMCs' network, if they cannot reach `http.listen`. The files of
     /// `[http]` and `[http.https]` are also served there, and BMCs get URLs with this address.

@@ -74,7 +74,7 @@ pub(crate) struct Init {
     /// Restore even if sealing keys are missing; the passwords that they sealed must be set again
     #[arg(long, requires = "restore")]
     without_keys: bool,
-    /// Only rehearse the restore: run a temporary member that can contact no host and no BMC
+    /// Only rehearse the restore: run a temporary API service that can contact no host and no BMC
     #[arg(long, requires = "restore", conflicts_with_all = ["bmc_address", "network_boot", "nats"])]
     drill: bool,
     /// Continue with this host's data alone, after the other hosts were lost for good

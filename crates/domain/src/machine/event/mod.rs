@@ -46,7 +46,7 @@ pub use self::subject::Subject;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", content = "data")]
 pub enum Event {
-    /// The first event of a cluster.
+    /// The first event of a site.
     #[serde(rename = "cluster.initialised")]
     ClusterInitialised {
         /// The cluster's id.
@@ -55,7 +55,7 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
         feature_level: FeatureLevel,
     },
-    /// All members support a higher feature level, which is now in effect.
+    /// All hosts support a higher feature level, which is now in effect.
     #[serde(rename = "cluster.feature_level_raised")]
     FeatureLevelRaised {
         /// The new feature level.
@@ -73,7 +73,7 @@ pub enum Event {
         /// The steps, each inserted among the pending ones by priority.
         steps: Vec<RequestedStep>,
     },
-    /// The cluster was restored from a backup; events after the backup are lost.
+    /// The site was restored from a backup; events after the backup are lost.
     #[serde(rename = "cluster.restored")]
     ClusterRestored {
         /// The restore's id.
@@ -624,7 +624,7 @@ pub enum Event {
         /// The fate of each disk in the running order; empty if that changes none.
         fates: Vec<crate::model::survey::Assignment>,
     },
-    /// The order may do no more to the disks than its preview has shown.
+    /// The operation may do no more to the disks than its preview has shown.
     #[serde(rename = "node.disks_previewed")]
     DisksPreviewed {
         /// The disks, and their fates.
@@ -680,7 +680,7 @@ pub enum Event {
         /// The servers that it publishes to, if any.
         target: Option<PublishTarget>,
     },
-    /// The order came with a preview's facts, and they still held.
+    /// The request came with a preview's `facts`, and nothing had changed since.
     #[serde(rename = "node.preview_confirmed")]
     PreviewConfirmed {
         /// The facts.
@@ -735,7 +735,7 @@ pub enum Event {
         /// The tenure that they belong to. Unset for items that are removed, or are no tenant's.
         tenure: Option<Tenure>,
     },
-    /// Items of the node have passed from one tenure to another.
+    /// Items of the node have passed from one tenant to another.
     #[serde(rename = "node.handed_over")]
     NodeHandedOver {
         /// The changes of labels, which all apply at once.
@@ -747,7 +747,7 @@ pub enum Event {
         /// The project whose lease ends with the deployment, if any.
         project: Option<String>,
     },
-    /// An order was accepted. Its deployment and its steps are in the events that follow.
+    /// An operation was accepted. Its deployment and its steps are in the events that follow.
     #[serde(rename = "node.operation_started")]
     OperationStarted {
         /// The order.
@@ -787,13 +787,13 @@ pub enum Event {
         /// The result.
         result: Box<OperationResult>,
     },
-    /// The ledger's time was ahead of the members' clocks. The next event has an earlier time.
+    /// The site's time was ahead of the hosts' clocks. The next event has an earlier time.
     #[serde(rename = "cluster.clock_corrected")]
     ClockCorrected {
         /// The time by the majority of the clocks.
         to: Timestamp,
     },
-    /// The node's times and deadlines were moved back with the ledger's time.
+    /// The node's times and deadlines were moved back with the site's time.
     #[serde(rename = "node.times_corrected")]
     NodeTimesCorrected {},
     /// The allocation was created as part of a group.

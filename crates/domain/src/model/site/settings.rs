@@ -171,7 +171,7 @@ settings! {
     RECORD_CONSOLES<bool>: "record_consoles" = "false", Kind::Boolean;
     /// Whether config drives are sealed before they are stored, as BMC passwords are.
     SEAL_CONFIG_DRIVES<bool>: "seal_config_drives" = "false", Kind::Boolean;
-    /// Whether nodes without `driver_info.observe_only` are only read, and refuse orders.
+    /// Whether nodes without `driver_info.observe_only` are only read, and refuse operations.
     OBSERVE_ONLY<bool>: "observe_only" = "false", Kind::Boolean;
     /// Whether a flapping BMC's reading is recorded only once it is stable.
     DAMP_FLAPPING<bool>: "damp_flapping_bmcs" = "false", Kind::Boolean;
@@ -183,9 +183,9 @@ settings! {
     EVENT_RETENTION<u64>: "event_retention_days" = OFF, Kind::Number(1, 36_500);
     /// A conductor without a heartbeat for this long loses its nodes.
     CONDUCTOR_LEASE<u32>: "conductor_lease_milliseconds" = "3000", Kind::Number(1000, 600_000);
-    /// The interval of the leader's heartbeats. Applies when a member restarts.
+    /// The interval of the leader's heartbeats. Applies when an API service restarts.
     HEARTBEAT<u64>: "raft.heartbeat_milliseconds" = "100", Kind::Number(10, 500);
-    /// The least silence after which members elect a new leader. Applies when a member restarts.
+    /// The least silence before voters elect a new leader. Applies when an API service restarts.
     ELECTION_TIMEOUT<u64>: "raft.election_timeout_milliseconds" = "1000", Kind::Number(200, 60_000);
     /// The gRPC URLs of image caches other than those of the hosts.
     IMAGE_CACHES<String>: "image_caches" = "", Kind::Urls;
