@@ -3,18 +3,19 @@
 import re
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
 from . import settings
-from .markdown import code, table
+from .markdown import code, definitions
 from .source import doc, find, read
 
 INTRODUCTION = """\
-Every key of the three services, and the [site settings](#site-settings). [Configuration](../guides/configuration.md)
-has examples, and explains environment variables and `--check-config`. A table's required keys are needed only if the
-table is present."""
+Every key of the three services, and the [site settings](#site-settings). `[tls]` and `[telemetry]` are
+[the same in all services](#tables-of-all-services). A key without a default is optional unless it is marked as
+required, and a table's required keys are needed only if the table is present.
+[Configuration](../guides/configuration.md) explains how to change a file."""
 
 # The files that define each service's tables, its `Config` first.
 FILES = {
@@ -52,6 +53,7 @@ MODULES = {
 }
 # Configurations that set nothing but required keys, with the optional tables that have defaults.
 MINIMAL = Path(__file__).with_name("minimal")
+HEADER = ["key", "type and default", "description"]
 TYPES = {
     r"bool": "boolean",
     r"[ui]\d+|usize": "integer",
@@ -66,6 +68,14 @@ TYPES = {
 
 
 @dataclass
+class Table:
+    # Empty for the top-level keys.
+    heading: str
+    description: str
+    rows: list[list[str]]
+
+
+@dataclass
 class Field:
     name: str
     description: str
@@ -77,9 +87,39 @@ class Field:
 
 def page(programs: Path) -> list[str]:
     blocks = ["# Configuration reference", INTRODUCTION]
-    for program, files in FILES.items():
-        blocks += [f"## `{program}`", *describe(files, files[0], "Config", "", defaults(programs, program))]
-    return blocks + settings.section()
+    services = {
+        program: list(describe(files, files[0], "Config", "", defaults(programs, program)))
+        for program, files in FILES.items()
+    }
+    return [*blocks, *render(services), *settings.section()]
+
+
+def render(services: Mapping[str, list[Table]]) -> Iterator[str]:
+    """Lists once the tables that have the same keys in all services, and a service's tables that repeat its last."""
+    first, *others = [[(it.heading, it.rows) for it in tables] for tables in services.values()]
+    shared = [it for it in first if it[0] and all(it in other for other in others)]
+    for program, tables in services.items():
+        yield f"## `{program}`"
+        previous = None
+        for current in tables:
+            if (current.heading, current.rows) in shared:
+                continue
+            if current.heading:
+                yield f"### `{current.heading}`"
+            if previous and current.rows == previous.rows:
+                yield f"{current.description} It has the keys of `{previous.heading}`."
+                continue
+            yield from filter(None, [current.description, definitions(HEADER, current.rows)])
+            previous = current
+    yield "## Tables of all services"
+    for heading, rows in shared:
+        purposes = {name: it.description for name, own in services.items() for it in own if it.heading == heading}
+        yield f"### `{heading}`"
+        if len(set(purposes.values())) == 1:
+            yield next(iter(purposes.values()))
+        else:
+            yield "\n".join(f"- `{name}`: {purpose}" for name, purpose in purposes.items())
+        yield definitions(HEADER, rows)
 
 
 def defaults(programs: Path, program: str) -> dict[str, str]:
@@ -117,24 +157,24 @@ def locate(files: list[str], kind: str) -> tuple[str, str]:
     raise SystemExit(f"configuration type {kind} is unknown; add it to scripts/reference/configuration.py")
 
 
-def describe(files: list[str], file: str, struct: str, prefix: str, values: dict[str, str]) -> Iterator[str]:
+def describe(files: list[str], file: str, struct: str, prefix: str, values: dict[str, str]) -> Iterator[Table]:
+    """Yields a struct's own keys, and then the tables in it."""
     rows: list[list[str]] = []
-    tables: list[str] = []
+    tables: list[Table] = []
     newer = [] if prefix else list(fields(*NEWER_KEYS[file]))
     for field in [*fields(file, struct), *newer]:
         key = prefix + field.name
         kind = next((name for pattern, name in TYPES.items() if re.fullmatch(pattern, field.item)), None)
         if kind is None:
             heading = f"[[{key}]]" if field.is_list else f"[{key}]"
-            tables += [f"### `{heading}`", field.description + " Required." * field.is_required]
-            tables += describe(files, *locate(files, field.item), f"{key}.", values)
+            own, *inner = describe(files, *locate(files, field.item), f"{key}.", values)
+            tables += [Table(heading, field.description + " Required." * field.is_required, own.rows), *inner]
             continue
         nested = [f"{name[len(key) + 1 :]} = {value}" for name, value in values.items() if name.startswith(f"{key}.")]
         default = "required" if field.is_required else code([values[key]] if key in values else nested)
         if not default and not field.is_option:
             raise SystemExit(f"--check-config shows no default of {key}; add its table to scripts/reference/minimal")
-        default = default or "unset"
-        rows.append([f"`{field.name}`", f"list of {kind}s" if field.is_list else kind, default, field.description])
-    if rows:
-        yield table(["key", "type", "default", "description"], rows)
+        kind = f"list of {kind}s" if field.is_list else kind
+        rows.append([f"`{field.name}`", f"{kind}, {default}" if default else kind, field.description])
+    yield Table("", "", rows)
     yield from tables

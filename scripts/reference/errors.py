@@ -32,7 +32,7 @@ IMAGE_SOURCES = (
 
 
 def page() -> list[str]:
-    rows = []
+    rows: dict[str, list[list[str]]] = {}
     found = re.findall(r'((?: +///.*\n)*) +\w+ = "(\w+)", (\w+);', read(CODES))
     found += re.findall(r'((?:///.*\n)+)const .* = \("(\w+)", Code::(\w+)\);', read(SHORTAGE))
     for above, reason, status in found:
@@ -40,12 +40,17 @@ def page() -> list[str]:
         if not remedy:
             raise SystemExit(f"{CODES}: the doc comment of {reason} needs a paragraph `Remedy: ...`")
         status = re.sub(r"(?<=.)([A-Z])", r"_\1", status).upper()
-        rows.append([f"`{reason}`", f"`{status}`", meaning, remedy[0].upper() + remedy[1:]])
+        rows.setdefault(status, []).append([f"`{reason}`", meaning, remedy[0].upper() + remedy[1:]])
+    preconditions = sorted(rows.pop("FAILED_PRECONDITION"))
+    others = [[reason, f"`{status}`", *rest] for status, own in rows.items() for reason, *rest in own]
     return [
         "# Error reference",
         INTRODUCTION,
         "## API",
-        table(["reason", "gRPC code", "meaning", "remedy"], sorted(rows)),
+        "These reasons have the gRPC code `FAILED_PRECONDITION`:",
+        table(["reason", "meaning", "remedy"], preconditions),
+        "The others:",
+        table(["reason", "gRPC code", "meaning", "remedy"], sorted(others)),
         "## Causes",
         OF_CAUSES,
         table(["cause", "meaning", "remedy"], cause_rows()),

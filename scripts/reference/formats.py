@@ -9,16 +9,16 @@ The markers and versions that this release writes. It also reads those of all ea
 
 # Each format's name, what it holds, the file that defines it, and its constants there.
 FORMATS = [
-    ("Raft log segment", "a member's log of commands", "crates/ledger/src/log/segment.rs", ["MAGIC"]),
+    ("Raft log segment", "a host's replicated log", "crates/ledger/src/log/segment.rs", ["MAGIC"]),
     ("Compressed log entry", "a batch of commands", "crates/ledger/src/entry.rs", ["COMPRESSED"]),
-    ("Event file", "a member's event history", "crates/ledger/src/store/files.rs", ["MAGIC"]),
+    ("Event file", "a host's event history", "crates/ledger/src/store/files.rs", ["MAGIC"]),
     ("Event block", "compressed events in an event file", "crates/ledger/src/store/block.rs", ["FORMAT"]),
     ("Event index", "the positions of events", "crates/ledger/src/store/tree.rs", ["FORMAT"]),
     ("Snapshot", "the state at a revision", "crates/ledger/src/store/snapshot.rs", ["FORMAT"]),
     ("`member` file", "a data directory's identity", "crates/ledger/src/standing.rs", ["FORMAT"]),
     ("`log-end` file", "the acknowledged end of the log", "crates/ledger/src/log/end_mark.rs", ["V1"]),
     ("`checkpoint` file", "what rebuilds a lost event index", "crates/ledger/src/store/checkpoint.rs", ["V1"]),
-    ("Feature level", "the commands and events in use", "crates/domain/src/model/feature.rs", ["SUPPORTED"]),
+    ("Feature level", "the log entries and events in use", "crates/domain/src/model/feature.rs", ["SUPPORTED"]),
     ("Backup", "the event history and the state", "crates/ledger/src/backup/mod.rs", ["FORMAT", "VERSION"]),
     ("Compressed backup", "a header, and a backup in zstd", "crates/ledger/src/backup/mod.rs", ["COMPRESSED_VERSION"]),
     ("Pack manifest", "the chunks of a prepared image", "crates/image/src/pack/manifest.rs", ["MAGIC", "VERSION"]),
@@ -33,7 +33,7 @@ FORMATS = [
     ("Sealed secret", "an encrypted secret", "crates/domain/src/model/secret.rs", ["SEALED_PREFIX"]),
     ("Key ring file", "the keys that seal secrets", "crates/secrets/src/keys.rs", ["FORMAT"]),
     ("Token file", "token hashes and roles", "crates/access/src/token.rs", ["FORMAT"]),
-    ("Contexts file", "the CLI's clusters and credentials", "cli/src/files/context.rs", ["FORMAT"]),
+    ("Contexts file", "the CLI's sites and credentials", "cli/src/files/context.rs", ["FORMAT"]),
     ("`join.json`", "a site's keys and hosts", "services/host/src/files/secrets.rs", ["VERSION"]),
     ("`host.json`", "a host's applied rotations, with their keys", "services/host/src/files/record.rs", ["VERSION"]),
 ]

@@ -12,7 +12,7 @@ Every key of `bessemer cluster settings`. [Running a site](../guides/site.md#set
 configuration files. Lists are separated by commas. A setting's default is always a valid value."""
 
 KINDS = {
-    "Boolean": "`true`, `false`",
+    "Boolean": "boolean",
     "Bucket": "HTTP(S) URL with a bucket",
     "DeployInterface": "[deploy interface](deploy-interfaces.md)",
     "DeployInterfaces": "list of [deploy interfaces](deploy-interfaces.md)",
@@ -23,7 +23,7 @@ KINDS = {
     "Grants(GrantKind::Source)": "list of [`PROJECT:PREFIX`](../guides/security.md#grants)",
     "Grants(GrantKind::Step)": "list of [`PROJECT:STEP`](../guides/security.md#grants)",
     "Grants(GrantKind::Hardware)": "list of [`PROJECT:RIGHT`](../guides/security.md#grants)",
-    "HeldByHosts": "text, which only the hosts hold",
+    "HeldByHosts": "[secret](hosts.md#secret-settings)",
     "KernelArguments": "kernel parameters",
     "Network(NetworkKind::AccessPort)": "`access/native_vlan=N`",
     "Network(NetworkKind::Interface)": "[network interface](../guides/networks.md)",
