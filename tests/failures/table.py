@@ -1,4 +1,9 @@
-"""Runs the rows of the table of failures, and compares their errors."""
+"""Runs the rows of the table of failures, and compares their errors.
+
+A row's text must be in `last_error`, in the output of `node deploy --wait` and in `node logs`. No
+two errors may be equal apart from addresses, ids, numbers and node names. Causes that are retried
+for minutes, such as an unreachable BMC, have no row.
+"""
 
 import re
 from collections import defaultdict

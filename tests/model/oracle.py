@@ -1,4 +1,15 @@
-"""What users have ordered, and the rules that compare it with disks, power and switch ports."""
+"""What users have ordered, and the rules that compare it with disks, power and switch ports.
+
+- A disk changes, a machine starts, or a system loses power, only by an order for that machine and
+  occupant. A manifest is no such order if it equals the system, belongs to another kind or
+  namespace, or would erase a failed adoption.
+- A protected disk never changes, and a refused request changes nothing.
+- `active` means the ordered content on the ordered disk, with its config drive, and no agent.
+- A valid order in an unchanged world succeeds, and only a completed order reports success.
+- A tenant's system runs only on its own VLANs, unless the machine is powered on by hand. A machine
+  without a deployment or agent rests on the idle VLAN.
+- Power sync records a change by hand, and undoes it only with `force`.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field

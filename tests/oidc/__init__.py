@@ -1,1 +1,1 @@
-"""Tests against a real OpenID Connect provider. See docs/contributing/testing.md."""
+"""Tests against a real OpenID Connect provider."""

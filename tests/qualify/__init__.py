@@ -1,1 +1,1 @@
-"""Tests of `bessemer qualify`. See docs/contributing/testing.md."""
+"""Tests of `bessemer qualify`."""

@@ -1,1 +1,1 @@
-"""Tests against a real S3 server. See docs/contributing/testing.md."""
+"""Tests against a real S3 server."""

@@ -1,4 +1,7 @@
-"""Mocks of a proxy, of the image server and identity provider behind it, and of an S3 store."""
+"""Mocks of a proxy, of the image server and identity provider behind it, and of an S3 store.
+
+The S3 store checks the key id, but no signature.
+"""
 
 import base64
 import hashlib

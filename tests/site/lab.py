@@ -1,4 +1,11 @@
-"""The hosts and machines of one scenario."""
+"""The hosts and machines of one scenario.
+
+Needs cgroup v2, alone or beside v1. A lost host's packets are dropped, not refused. Every run
+leaves the journals, configurations and commands in target/site/logs/SCENARIO.
+
+No firmware runs: the DHCP probes check the offers and download the boot files, and those for arm64
+are placeholders. libfaketime shifts the clocks, but not for `nats-server` or the times of files.
+"""
 
 import shutil
 import time
