@@ -16,6 +16,7 @@ PAGES = (
     "guides/site.md",
     "guides/network-boot.md",
     "guides/cluster-operations.md",
+    "guides/site-failures.md",
     "guides/security.md",
     "guides/backup-and-restore.md",
     "guides/upgrading.md",

@@ -39,7 +39,7 @@
   {{- $new := int $.Values.api.replicas }}
   {{- $change := printf "%d-to-%d" $old $new }}
   {{- if and (ne $old $new) (ne $change $.Values.api.confirmResize) }}
-    {{- fail (printf "api.replicas does not change Raft's membership, and stopping voters can lose the quorum. Follow 'Change the number of members' in docs/guides/kubernetes.md, and set api.confirmResize=%s" $change) }}
+    {{- fail (printf "api.replicas does not change Raft's membership, and stopping voters can lose the quorum. Follow 'Change the number of API pods' in docs/guides/kubernetes.md, and set api.confirmResize=%s" $change) }}
   {{- end }}
   {{- include "bessemer.validate.quorum" (list $ . (min $old $new)) }}
 {{- end }}
