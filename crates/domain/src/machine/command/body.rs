@@ -1,9 +1,10 @@
-//! Commands: the entries of the log. Each carries all external input that its decision needs.
+//! The kinds of command, with their stored fields.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::verb::ProvisionVerb;
 use crate::model::allocation::{AllocationSpec, GroupRequest};
 use crate::model::chassis::ChassisSpec;
 use crate::model::cleaning::CleaningPolicy;
@@ -18,7 +19,7 @@ use crate::model::network::Vif;
 use crate::model::node::{
     BootOnce, ConfigDrive, DeploymentSpec, DriveHolder, FieldChange, Firmware, InstallerStatus,
     MachineFact, MachineHealth, ManagementChange, ManagementRequest, NodeSpec, PowerState,
-    PowerTarget, RequestedStep, Step, StepReport, SystemIdentity,
+    PowerTarget, RequestedStep, StepReport, SystemIdentity,
 };
 use crate::model::observation::Observation;
 use crate::model::order::Terms;
@@ -31,45 +32,6 @@ use crate::model::site::SiteCommand;
 use crate::model::template::TemplateSpec;
 use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
 use crate::model::{FeatureLevel, Revision, Timestamp};
-
-/// A request to change the state.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Command {
-    /// The idempotency key: each id has one outcome.
-    pub id: CommandId,
-    /// Distinguishes a retry from a different request with the same id; 0 if the sender never
-    /// retries.
-    #[serde(default)]
-    pub fingerprint: u64,
-    /// The caller's identity.
-    pub actor: String,
-    /// When the command was received.
-    pub at: Timestamp,
-    /// For a retry, when the command was first sent. If outcomes since then have been evicted, the
-    /// retry is rejected, because the command may already have been applied.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub first_sent_at: Option<Timestamp>,
-    /// The requested operation.
-    pub body: CommandBody,
-}
-
-impl Command {
-    /// A first attempt, from a sender whose command ids no other sender uses.
-    #[must_use]
-    pub fn new(id: CommandId, actor: impl Into<String>, at: Timestamp, body: CommandBody) -> Self {
-        Self { id, fingerprint: 0, actor: actor.into(), at, first_sent_at: None, body }
-    }
-
-    /// Decodes a command from JSON. Unlike a direct serde call, this is compiled only once, not in
-    /// each calling crate.
-    ///
-    /// # Errors
-    /// If the bytes are not a command that this version knows.
-    pub fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {
-        // One check of all bytes for UTF-8 is faster than one for each string.
-        serde_json::from_str(str::from_utf8(json).map_err(serde::de::Error::custom)?)
-    }
-}
 
 /// The operation that a command requests. Names are stored: never rename or reuse one.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -604,91 +566,6 @@ pub enum CommandBody {
 }
 
 impl CommandBody {
-    /// The stored name of the kind of command.
-    #[must_use]
-    pub const fn name(&self) -> &'static str {
-        match self {
-            Self::InitialiseCluster { .. } => "initialise_cluster",
-            Self::RaiseFeatureLevel { .. } => "raise_feature_level",
-            Self::ConfigureCleaning { .. } => "configure_cleaning",
-            Self::RecordCheckpoint { .. } => "record_checkpoint",
-            Self::ProvideAndDeploy { .. } => "provide_and_deploy",
-            Self::ExtendPlan { .. } => "extend_plan",
-            Self::ResetObservedNode { .. } => "reset_observed_node",
-            Self::HandOverNodes { .. } => "hand_over_nodes",
-            Self::ResealConfigDrive { .. } => "reseal_config_drive",
-            Self::MakeAvailable { .. } => "make_available",
-            Self::CreateNode { .. } => "create_node",
-            Self::UpdateNode { .. } => "update_node",
-            Self::DeleteNode { .. } => "delete_node",
-            Self::Provision { .. } => "provision",
-            Self::SetPower { .. } => "set_power",
-            Self::SetManagement { .. } => "set_management",
-            Self::SetMaintenance { .. } => "set_maintenance",
-            Self::CreatePort { .. } => "create_port",
-            Self::UpdatePort { .. } => "update_port",
-            Self::DeletePort { .. } => "delete_port",
-            Self::Portgroup(_) => "portgroup",
-            Self::VolumeTarget(_) => "volume_target",
-            Self::VolumeConnector(_) => "volume_connector",
-            Self::Chassis(_) => "chassis",
-            Self::CreateAllocation { .. } => "create_allocation",
-            Self::UpdateAllocation { .. } => "update_allocation",
-            Self::DeleteAllocation { .. } => "delete_allocation",
-            Self::CreateTemplate { .. } => "create_template",
-            Self::UpdateTemplate { .. } => "update_template",
-            Self::DeleteTemplate { .. } => "delete_template",
-            Self::CreateInspectionRule { .. } => "create_inspection_rule",
-            Self::UpdateInspectionRule { .. } => "update_inspection_rule",
-            Self::DeleteInspectionRule { .. } => "delete_inspection_rule",
-            Self::CreateRollout { .. } => "create_rollout",
-            Self::SteerRollout { .. } => "steer_rollout",
-            Self::ReportHealth { .. } => "report_health",
-            Self::CallBack { .. } => "call_back",
-            Self::ReleaseTurn { .. } => "release_turn",
-            Self::SkipTurn { .. } => "skip_turn",
-            Self::RegisterConductor { .. } => "register_conductor",
-            Self::UnregisterConductor { .. } => "unregister_conductor",
-            Self::ExpireConductor { .. } => "expire_conductor",
-            Self::DrainConductor { .. } => "drain_conductor",
-            Self::ResumeConductor { .. } => "resume_conductor",
-            Self::ClaimNode { .. } => "claim_node",
-            Self::ReleaseNode { .. } => "release_node",
-            Self::ReportStep { .. } => "report_step",
-            Self::BeginPower { .. } => "begin_power",
-            Self::ReportPower { .. } => "report_power",
-            Self::ReportManagement { .. } => "report_management",
-            Self::SyncPower { .. } => "sync_power",
-            Self::StageImage { .. } => "stage_image",
-            Self::ExpireIdleAgent { .. } => "expire_idle_agent",
-            Self::ReportBoot { .. } => "report_boot",
-            Self::SyncHealth { .. } => "sync_health",
-            Self::SyncFirmware { .. } => "sync_firmware",
-            Self::ResetAgent { .. } => "reset_agent",
-            Self::RecordMachine { .. } => "record_machine",
-            Self::RecordLookupConflict { .. } => "record_lookup_conflict",
-            Self::Observe { .. } => "observe",
-            Self::AcceptMachine { .. } => "accept_machine",
-            Self::ReleaseHolds { .. } => "release_holds",
-            Self::WithTerms { order, .. } => order.name(),
-            Self::ChangeSite { .. } => "change_site",
-            Self::RecordImageDigest { .. } => "record_image_digest",
-            Self::ForgetConductor { .. } => "forget_conductor",
-            Self::AnnouncePublishing { .. } => "announce_publishing",
-            Self::CorrectClock {} => "correct_clock",
-            Self::AllocateNodes { .. } => "allocate_nodes",
-            Self::RenewAllocations { .. } => "renew_allocations",
-            Self::DeleteAllocations { .. } => "delete_allocations",
-            Self::ExpireAllocations { .. } => "expire_allocations",
-            Self::SetAutomatedClean { .. } => "set_automated_clean",
-            Self::AnnounceHttpUrl { .. } => "announce_http_url",
-            Self::AttachVif { .. } => "attach_vif",
-            Self::DetachVif { .. } => "detach_vif",
-            Self::BindAgent { .. } => "bind_agent",
-            Self::ReportInstaller { .. } => "report_installer",
-        }
-    }
-
     /// The command without its terms.
     #[must_use]
     pub fn order(&self) -> &Self {
@@ -709,39 +586,4 @@ impl CommandBody {
         }
         Self::WithTerms { order: Box::new(self), terms: Box::new(terms) }
     }
-}
-
-/// The verbs that move a node's provision state.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(tag = "type", content = "data", rename_all = "snake_case")]
-pub enum ProvisionVerb {
-    /// Take the machine under management; verifies its power control first.
-    Manage,
-    /// Inspect the hardware.
-    Inspect,
-    /// Adopt the machine with its running system, which is described as a deployment.
-    Adopt(Box<DeploymentSpec>),
-    /// Run these clean steps without making the node available.
-    Clean(Vec<Step>),
-    /// Clean the node and make it available.
-    Provide,
-    /// Deploy an image.
-    Deploy(Box<DeploymentSpec>),
-    /// Redeploy the node; `None` repeats its current deployment.
-    Rebuild(Option<Box<DeploymentSpec>>),
-    /// Remove the deployment.
-    Undeploy,
-    /// Abort the operation in progress.
-    Abort,
-    /// Boot a rescue ramdisk for interactive login.
-    Rescue {
-        /// The crypt(3) hash for user `rescue`. The password itself is never stored.
-        password_hash: String,
-    },
-    /// Leave rescue and boot the deployed system.
-    Unrescue,
-    /// Run these steps on a deployed machine, keeping its deployment.
-    Service(Vec<RequestedStep>),
-    /// Continue after a hold step.
-    Unhold,
 }
