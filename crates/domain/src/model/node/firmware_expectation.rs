@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::deployment::parse_checksum;
+use super::image::parse_checksum;
 use super::{ImageInput, RequestedStep};
 use crate::model::Invalid;
 

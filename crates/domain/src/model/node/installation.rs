@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::deployment::parse_checksum;
+use super::image::parse_checksum;
 use super::{
     HashAlgorithm, ImageChecksum, ImageInput, Inventory, KernelAndRamdisk, KernelArguments,
     check_boot_url,

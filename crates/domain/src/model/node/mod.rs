@@ -19,6 +19,7 @@ mod firmware;
 mod firmware_expectation;
 mod hardware_type;
 mod identity;
+mod image;
 mod installation;
 mod interfaces;
 mod inventory;
@@ -64,10 +65,7 @@ pub use container::{
 };
 pub use controller_raid::{ApplyRaid, RaidVolume, VolumeRequest, Volumes};
 pub use deploy_interface::DeployInterface;
-pub use deployment::{
-    Deployment, DeploymentSpec, DiskFormat, HashAlgorithm, ImageChecksum, ImageDownloadSource,
-    ImageInput, ImageSpec, ImageType, KernelAndRamdisk, ResolvedImage, WriteReport, glance_image,
-};
+pub use deployment::{Deployment, DeploymentSpec, KernelAndRamdisk, WriteReport};
 pub use disk_hint::DiskHints;
 pub use disk_policy::DiskPolicy;
 pub use drive_secrets::{DriveHolder, DriveSlot};
@@ -75,6 +73,10 @@ pub use firmware::{Firmware, FirmwareComponent, FirmwareImage, FirmwareStep};
 pub use firmware_expectation::FirmwareExpectation;
 pub use hardware_type::HardwareType;
 pub use identity::{Likeness, SystemIdentity, completed, differs, likeness};
+pub use image::{
+    DiskFormat, HashAlgorithm, ImageChecksum, ImageDownloadSource, ImageInput, ImageSpec,
+    ImageType, ResolvedImage, glance_image,
+};
 pub use installation::{
     INSTALLER_MESSAGE_CHARACTERS_MAX, InstallSource, Installation, InstallationInput,
     InstallerReport, InstallerStatus, KS_TEMPLATE_BYTES_MAX, KsTemplate, kickstart_disk,

@@ -1,7 +1,7 @@
 //! Validation of a deployment request as a whole: it has every field that its deploy interface
 //! needs, and none that the interface would ignore.
 
-use super::deployment::refuse_password;
+use super::image::refuse_password;
 use super::{
     BootInterface, BootcOptions, ConfigDrive, DeployInterface, DeploymentSpec, ImageChecksum,
     ImageDownloadSource, ImageSpec, KernelAndRamdisk, NodeSpec, kickstart_disk,
