@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use super::restore::{fill, move_up};
 use super::{RestoreError, Restored, SoleMember};
 use crate::data_dir::RESTORING;
-use crate::ledger::open_storage;
+use crate::ledger::open::open_storage;
 use crate::log::LogStore;
 use crate::machine::{StateMachine, check_supported};
 use crate::store::Store;
