@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bessemer_proto::v1::{Node, NodeStatus};
 use bessemer_runtime::text::legacy::{cause_in, without_contexts};
 
-use super::examine::{examples, label};
+use super::finding::{examples, label};
 
 const CAUSE_CHARS_MAX: usize = 400;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bessemer_domain::State;
 
-use super::examine::{Finding, Severity, examples};
+use super::finding::{Finding, Severity, examples};
 
 /// Whether cleaning erases all data on every node.
 pub(super) fn erases_all(state: &State) -> bool {

@@ -5,7 +5,8 @@ use bessemer_domain::process::clocks::AHEAD_MAX;
 use bessemer_domain::{FeatureLevel, State, Timestamp};
 use bessemer_wire::{quantity, time};
 
-use super::examine::{Finding, Observations, Subject};
+use super::finding::{Finding, Subject};
+use super::observations::Observations;
 use crate::operations::site::clocks::describe_offset;
 
 pub(super) const ADVICE: &str = "synchronize it with NTP; `timedatectl` shows its state";

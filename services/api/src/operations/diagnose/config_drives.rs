@@ -5,7 +5,7 @@ use bessemer_domain::model::site::settings::SEAL_CONFIG_DRIVES;
 use bessemer_domain::{FeatureLevel, State};
 use bessemer_secrets::has_unsealed_drive;
 
-use super::examine::{Finding, Severity};
+use super::finding::{Finding, Severity};
 
 /// `has_keys` is whether this member can seal. An operator who has set `false` is not reminded.
 pub(super) fn finding(state: &State, has_keys: bool) -> Option<Finding> {

@@ -7,7 +7,8 @@ use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::site::{SLOTS, Service, settings};
 use bessemer_wire::quantity;
 
-use super::examine::{Finding, PUBLISHED_WITHIN, Subject, behind_for, listed};
+use super::conductors::{PUBLISHED_WITHIN, behind_for};
+use super::finding::{Finding, Subject, listed};
 use super::site::ExaminedSite;
 
 /// A shorter backlog is ordinary work.

@@ -4,7 +4,7 @@ use bessemer_domain::State;
 use bessemer_domain::model::baseline::Drift;
 use bessemer_domain::queries::firmware::unusable_baselines;
 
-use super::examine::{Finding, Severity, examples};
+use super::finding::{Finding, Severity, examples};
 
 /// Only a site that sets `firmware.baselines` has findings.
 pub(super) fn findings(state: &State) -> Vec<Finding> {

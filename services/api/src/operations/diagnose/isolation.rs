@@ -8,7 +8,7 @@ use bessemer_domain::model::network::NetworkUser;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::queries::network::is_unplaced;
 
-use super::examine::{Finding, Severity, examples};
+use super::finding::{Finding, Severity, examples};
 
 const ABOUT: &str = "isolation";
 

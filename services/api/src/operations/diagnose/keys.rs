@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::examine::{Finding, Observations, Subject, listed};
+use super::finding::{Finding, Subject, listed};
+use super::observations::Observations;
 
 const ADVICE: &str = "copy the key from a host where it works, or from a saved join.json, into \
                       secret_keys_file; if it is lost, set the nodes' passwords again";

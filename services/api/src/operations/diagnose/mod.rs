@@ -3,12 +3,16 @@
 pub(crate) mod causes;
 mod cleaning;
 mod clocks;
+mod conductors;
 mod config_drives;
 mod events;
 mod examine;
+mod finding;
 mod firmware;
 mod isolation;
 mod keys;
+mod members;
+mod observations;
 mod observed;
 mod settings;
 mod site;
@@ -23,13 +27,13 @@ use bessemer_secrets::{KeyRing, unusable_keys};
 use bessemer_wire::{ApiError, Failure};
 use futures::future::join_all;
 
-use self::examine::{
-    ExaminedMember, Finding, MemberReport, NoCache, NoReport, Observations, Severity, examine,
-};
+use self::examine::examine;
+use self::finding::{Finding, Severity};
+use self::observations::{ExaminedMember, MemberReport, NoCache, NoReport, Observations};
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
 use crate::operations::site::inventory::Inventory;
-use crate::upstream::{conductors, members};
+use crate::upstream;
 
 impl Api {
     pub(crate) async fn get_diagnosis(
@@ -43,7 +47,7 @@ impl Api {
         let members = self.list_members(requester, v1::ListMembersRequest {}).await?.members;
         if members.is_empty() {
             let mut diagnosis = v1::Diagnosis::default();
-            diagnosis.findings.push(to_proto(examine::not_joined(self.config.member_id)));
+            diagnosis.findings.push(to_proto(members::not_joined(self.config.member_id)));
             return Ok(diagnosis);
         }
         let members = join_all(members.into_iter().map(|it| self.see_member(requester, it)));
@@ -121,7 +125,7 @@ impl Api {
         let status = if member.id == self.config.member_id {
             self.get_peer_status(requester, v1::GetStatusRequest {}).await.map(Some)
         } else {
-            members::status(&self.transport, &member.address).await
+            upstream::members::status(&self.transport, &member.address).await
         };
         let said = match status {
             Ok(Some(status)) => Ok(MemberReport { skew: skew(&status, sent_at), status }),
@@ -138,8 +142,9 @@ impl Api {
     async fn probe_observed_nodes(&self, state: &State) -> Vec<v1::NodeProbe> {
         let is_needed = state.nodes().any(|it| state.is_observe_only(&it.spec));
         let online = state.conductors().filter(|it| is_needed && it.online);
-        let calls = online
-            .map(|it| conductors::probe_observed_nodes(&self.transport, &it.registration.address));
+        let calls = online.map(|it| {
+            upstream::conductors::probe_observed_nodes(&self.transport, &it.registration.address)
+        });
         join_all(calls).await.into_iter().flatten().flatten().collect()
     }
 

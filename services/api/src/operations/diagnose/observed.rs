@@ -7,7 +7,7 @@ use bessemer_runtime::text::legacy::cause_in;
 use bessemer_wire::redact;
 
 use super::causes::{pattern, shortened};
-use super::examine::{Finding, Subject, examples, label};
+use super::finding::{Finding, Subject, examples, label};
 
 pub(super) fn findings(nodes: &[Node], probes: &[NodeProbe]) -> Vec<Finding> {
     let by_node: HashMap<_, _> = probes.iter().map(|it| (&it.node_id, it)).collect();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bessemer_proto::v1::{Node, NodeStatus};
 
-use super::examine::{Finding, Severity, examples, label};
+use super::finding::{Finding, Severity, examples, label};
 
 /// The most distinct problems listed. `node validate` reports those of any node.
 const PROBLEMS_MAX: usize = 20;

@@ -8,7 +8,8 @@ use bessemer_domain::{FeatureLevel, State};
 use bessemer_proto::v1;
 use bessemer_wire::quantity;
 
-use super::examine::{Finding, Observations, Subject, examples, listed};
+use super::finding::{Finding, Subject, examples, listed};
+use super::observations::Observations;
 use crate::operations::site::FREE_BYTES_MIN;
 use crate::operations::site::inventory::Inventory;
 
