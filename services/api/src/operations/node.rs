@@ -1,7 +1,8 @@
-//! Reads and mutations of nodes.
+//! Calls on nodes. This file has the simple changes, and the path by which a change is submitted.
 
 mod accept;
 mod compare;
+mod create;
 mod deploy;
 mod dry_run;
 mod erase_report;
@@ -12,124 +13,35 @@ pub(crate) mod mistakes;
 pub(super) mod order;
 mod past;
 mod preview;
+mod read;
 mod removed;
 mod update;
 mod vif;
 mod watch;
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::ids::{CommandId, NodeId, PortId};
+use bessemer_domain::model::ids::{CommandId, NodeId};
 use bessemer_domain::model::node::{ManagementChange, Node};
 use bessemer_domain::model::order::Terms;
-use bessemer_domain::model::port::MacAddress;
-use bessemer_domain::model::site::settings;
-use bessemer_domain::queries::access::check_enrollment;
 use bessemer_domain::queries::warnings::of_order;
-use bessemer_domain::{CommandBody, Invalid, State, Subject};
+use bessemer_domain::{CommandBody, State, Subject};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
-use bessemer_wire::{ApiError, node, redact, spec};
-use uuid::Uuid;
+use bessemer_wire::{ApiError, node};
 
 pub(super) use self::list::history_id;
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::operation::may_follow;
-use crate::operations::reference::{NodeReference, new_id};
+use crate::operations::reference::NodeReference;
 use crate::operations::resource::expected;
 use crate::operations::{project, rescue};
 
-/// Most ports of a new node; a machine with more interfaces gets the rest one by one.
-const PORTS_MAX: usize = 64;
-
 impl Api {
-    pub(crate) async fn create_node(
-        &self,
-        requester: &Requester,
-        request: v1::CreateNodeRequest,
-    ) -> Result<v1::Node, ApiError> {
-        let (caller, request) = requester.identify("create_node", request)?;
-        let node = self.create(caller, request).await?;
-        let warnings = self.mistakes_of(requester, node, &mistakes::whole_spec());
-        Ok(order::with_warnings(self.committed_node(requester, node)?, warnings))
-    }
-
     fn mistakes_of(&self, requester: &Requester, node: NodeId, written: &[String]) -> Vec<String> {
         let state = self.ledger.state();
         let of_node = |it| mistakes::of_node(requester.who.project(), &state, it, written);
         state.node(node).map(of_node).unwrap_or_default()
-    }
-
-    pub(crate) async fn get_node(
-        &self,
-        requester: &Requester,
-        request: v1::GetNodeRequest,
-    ) -> Result<v1::Node, ApiError> {
-        let who = &requester.who;
-        let reference: NodeReference = request.node.parse()?;
-        let freshness = Freshness::unless_stale_ok(request.stale_ok);
-
-        match request.at_revision {
-            0 => {
-                let now = |state: &State| {
-                    let node = reference.find_for(who.project(), state)?;
-                    Ok(self.node_message_for(who.project(), state, node))
-                };
-                self.look(freshness, now).await?
-            }
-            revision => {
-                let state = self.state(freshness).await?;
-                if who.project().is_some() {
-                    let node = reference.find_for(who.project(), &state)?;
-                    project::check_owner(who.project(), "read the history of", node)?;
-                }
-                self.past_node(&state, &reference, revision, who)
-            }
-        }
-    }
-
-    pub(crate) async fn get_node_firmware(
-        &self,
-        requester: &Requester,
-        request: v1::GetNodeFirmwareRequest,
-    ) -> Result<v1::NodeFirmware, ApiError> {
-        let who = &requester.who;
-        let reference: NodeReference = request.node.parse()?;
-        let state = self.state(Freshness::Latest).await?;
-        let node = reference.find_for(who.project(), &state)?;
-        let untold = || ApiError::not_found("record of the firmware of node", &node.label());
-        let told = self.firmware_of(node)?.ok_or_else(untold)?;
-        Ok(bessemer_wire::firmware::to_proto(told.firmware, told.at, told.revision))
-    }
-
-    pub(crate) async fn validate_node(
-        &self,
-        requester: &Requester,
-        request: v1::ValidateNodeRequest,
-    ) -> Result<v1::ValidateNodeResponse, ApiError> {
-        let who = &requester.who;
-        let reference: NodeReference = request.node.parse()?;
-        let state = self.state(Freshness::Latest).await?;
-        let node = reference.find_for(who.project(), &state)?;
-        let verdicts = self.verdicts(requester, &state, node, request.deployment.as_ref()).await;
-        let interfaces = verdicts.into_iter().map(|(interface, verdict)| v1::InterfaceVerdict {
-            interface: interface.to_owned(),
-            result: verdict.is_ok(),
-            reason: verdict
-                .err()
-                .map(|reason| redact::text(&reason.to_string()))
-                .unwrap_or_default(),
-        });
-        Ok(v1::ValidateNodeResponse { interfaces: interfaces.collect() })
-    }
-
-    pub(crate) async fn list_nodes(
-        &self,
-        requester: &Requester,
-        request: v1::ListNodesRequest,
-    ) -> Result<v1::ListNodesResponse, ApiError> {
-        let who = &requester.who;
-        self.node_page(request, who).await
     }
 
     pub(crate) async fn delete_node(
@@ -354,85 +266,6 @@ impl Api {
 }
 
 impl Api {
-    pub(super) fn create_command(
-        &self,
-        mut request: v1::CreateNodeRequest,
-    ) -> Result<(NodeId, CommandBody), ApiError> {
-        if let Some(spec) = &mut request.spec {
-            self.fill_in(spec);
-            let default: Option<String> = self.setting(settings::DEFAULT_NETWORK_INTERFACE);
-            if let Some(name) = default.filter(|it| it != "noop") {
-                spec.interfaces.entry("network".to_owned()).or_insert(name);
-            }
-        }
-        let node = NodeId::new(new_id(&request.id)?);
-        let spec = spec::from_proto(request.spec.as_ref())?;
-        if let Some(interface) = spec.deploy_interface {
-            self.check_enabled("spec.deploy_interface", interface)?;
-        }
-        let body = CommandBody::CreateNode {
-            node,
-            name: spec::name_from_proto(&request.name)?,
-            spec: Box::new(spec),
-            ports: ports(&request.port_addresses)?,
-        };
-        let is_automatic = request.spec.is_some_and(|it| it.automatic_lessee);
-        Ok((node, update::with_automatic_lessee(body, is_automatic.then_some(true))))
-    }
-
-    async fn create(
-        &self,
-        caller: Caller,
-        request: v1::CreateNodeRequest,
-    ) -> Result<NodeId, ApiError> {
-        self.confirm_site().await?;
-        let (node, body) = match &caller.project {
-            Some(project) => self.create_own(&caller, project, request).await?,
-            None => self.create_command(request)?,
-        };
-        let accepted = self.submit(caller, body).await?;
-        // A retry returns the node that the first attempt created.
-        Ok(match accepted.subject {
-            Some(Subject::Node(first)) => first,
-            Some(_) | None => node,
-        })
-    }
-
-    /// [`Self::create_command`] for a node that the caller's project will own.
-    async fn create_own(
-        &self,
-        caller: &Caller,
-        project: &str,
-        mut request: v1::CreateNodeRequest,
-    ) -> Result<(NodeId, CommandBody), ApiError> {
-        let given = request.spec.get_or_insert_default();
-        if given.owner.is_empty() {
-            project.clone_into(&mut given.owner);
-        }
-        let spec = Some(v1::NodeSpec { driver: given.driver.clone(), ..Default::default() });
-        let (_, plain) =
-            self.create_command(v1::CreateNodeRequest { spec, ..Default::default() })?;
-        let (id, body) = self.create_command(request)?;
-        let state = self.state(Freshness::Latest).await?;
-        // A retry would find its own node on the BMC.
-        if state.first_result(caller.command_id, caller.fingerprint).is_none()
-            && let CommandBody::CreateNode { spec: defaults, .. } = plain
-            && let CommandBody::CreateNode { name, spec, .. } = body.order()
-        {
-            check_enrollment(project, &state, (id, name.as_ref()), *defaults, spec)?;
-        }
-        Ok((id, body.for_project(Some(project), state.feature_level())))
-    }
-
-    /// Applies the site's defaults.
-    fn fill_in(&self, spec: &mut v1::NodeSpec) {
-        spec.erase_devices = spec.erase_devices.or_else(|| self.setting(settings::ERASE_DEVICES));
-        if spec.deploy_interface.is_empty() {
-            let default = self.setting(settings::DEFAULT_DEPLOY_INTERFACE);
-            spec.deploy_interface = default.map(|it| it.to_string()).unwrap_or_default();
-        }
-    }
-
     async fn verb(
         &self,
         operation: &'static str,
@@ -579,20 +412,4 @@ impl Api {
 
 fn known(state: &State, node: NodeId) -> Result<&Node, ApiError> {
     state.node(node).ok_or_else(|| ApiError::not_found("node", &node.to_string()))
-}
-
-fn ports(addresses: &[String]) -> Result<Vec<(PortId, MacAddress)>, Invalid> {
-    if addresses.len() > PORTS_MAX {
-        let reason = format!("are more than {PORTS_MAX}; add the others with CreatePort");
-        return Err(Invalid::new("port_addresses", &addresses.len().to_string(), reason));
-    }
-    addresses
-        .iter()
-        .map(|address| {
-            let address = address
-                .parse()
-                .map_err(|invalid| Invalid { field: "port_addresses".to_owned(), ..invalid })?;
-            Ok((PortId::new(Uuid::now_v7()), address))
-        })
-        .collect()
 }

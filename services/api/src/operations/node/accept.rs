@@ -4,8 +4,9 @@ use bessemer_domain::CommandBody;
 use bessemer_proto::v1;
 use bessemer_wire::ApiError;
 
+use super::create::ports;
 use super::update::validated_version;
-use super::{Api, Freshness, NodeReference, Requester, ports};
+use super::{Api, Freshness, NodeReference, Requester};
 use crate::operations::lookup::conductor_address;
 use crate::upstream::conductors;
 
