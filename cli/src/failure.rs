@@ -3,6 +3,7 @@
 use std::fmt;
 use std::process::ExitCode;
 
+use bessemer_runtime::chain;
 use bessemer_runtime::text::mark_empty;
 
 use crate::output::escaped;
@@ -105,4 +106,9 @@ impl fmt::Display for Failure {
         write!(f, "error: {}", escaped(&with_units(&self.message)))?;
         self.hints.iter().try_for_each(|hint| write!(f, "\nhint: {}", escaped(&with_units(hint))))
     }
+}
+
+/// For `map_err`: `what`, followed by the error and its causes.
+pub(crate) fn failed<E: std::error::Error + 'static>(what: &str) -> impl Fn(E) -> Failure {
+    move |error| Failure::failed(format!("{what}: {}", chain(&error)))
 }

@@ -225,7 +225,7 @@ fn sibling_imports(directory: &str) -> BTreeSet<(String, String)> {
 
 #[test]
 fn conductor_imports_run_one_way() {
-    let mut edges = sibling_imports("services/conductor/src");
+    let edges = sibling_imports("services/conductor/src");
     assert!(edges.contains(&("steps::run".to_owned(), "steps::volumes".to_owned())));
     let rank = |name: &str| {
         let rank = CONDUCTOR_LAYERS.split(' ').position(|layer| layer == name);
@@ -234,11 +234,32 @@ fn conductor_imports_run_one_way() {
     for (from, to) in edges.iter().filter(|(from, _)| !from.contains("::")) {
         assert!(rank(to) < rank(from), "{from} must not import {to}");
     }
-    // Only cycles remain when the imports of leaves are removed repeatedly.
+    assert_no_cycle(edges);
+}
+
+/// Only cycles remain when the imports of leaves are removed repeatedly.
+fn assert_no_cycle(mut edges: BTreeSet<(String, String)>) {
     while !edges.is_empty() {
         let before = edges.clone();
         edges.retain(|(_, to)| before.iter().any(|(from, _)| from == to));
         assert!(edges.len() < before.len(), "these imports lead into a cycle: {edges:#?}");
+    }
+}
+
+#[test]
+fn import_and_qualify_imports_run_one_way() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cli/src");
+    for command in ["commands::import::", "host::qualify::"] {
+        let mut edges = sibling_imports("cli/src");
+        edges.retain(|(from, _)| from.starts_with(command));
+        assert!(!edges.is_empty(), "{command}");
+        for (from, to) in &edges {
+            // A parent uses its children, so an item of the parent would close a cycle.
+            let path = root.join(to.replace("::", "/"));
+            let is_module = path.is_dir() || path.with_extension("rs").is_file();
+            assert!(is_module, "{from} must not import {to} from its parent");
+        }
+        assert_no_cycle(edges);
     }
 }
 

@@ -10,7 +10,7 @@ use reqwest::{Client, ClientBuilder, Method, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::commands::import::skip::Skip;
+use crate::commands::import::skip::{ChangeError, Skip};
 use crate::failure::Failure;
 use crate::files::input;
 
@@ -21,19 +21,6 @@ const PAGE_SIZE: usize = 500;
 
 /// The timeout for the first response through the proxy of the environment.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// A change that Ironic has not made.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum ChangeError {
-    #[error("a conductor has locked it")]
-    Locked,
-    #[error("the login may only read")]
-    ReadOnly,
-    #[error("{0}")]
-    Status(StatusCode),
-    #[error("{}", chain(.0))]
-    Connection(reqwest::Error),
-}
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Source {

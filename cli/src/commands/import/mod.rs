@@ -2,6 +2,7 @@
 
 mod ironic;
 mod ironic_api;
+mod item;
 mod networks;
 mod selection;
 mod skip;

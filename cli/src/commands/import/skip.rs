@@ -1,6 +1,8 @@
 //! The reasons for which an import skips an item. The other items go on.
 
-use super::ironic_api::ChangeError;
+use bessemer_runtime::chain;
+use reqwest::StatusCode;
+
 use crate::failure::Failure;
 use crate::files::inventory::node::RecordError;
 
@@ -101,4 +103,17 @@ pub(super) enum Skip {
     Bmc(String),
     #[error("{}", .0.message())]
     Failed(Failure),
+}
+
+/// A change that Ironic has not made.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ChangeError {
+    #[error("a conductor has locked it")]
+    Locked,
+    #[error("the login may only read")]
+    ReadOnly,
+    #[error("{0}")]
+    Status(StatusCode),
+    #[error("{}", chain(.0))]
+    Connection(reqwest::Error),
 }

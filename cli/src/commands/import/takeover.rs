@@ -7,7 +7,7 @@ use bessemer_proto::v1;
 use prost_types::Timestamp;
 use serde_json::{Value, json};
 
-use super::ironic::{has_mask, text};
+use super::item::{has_mask, text};
 use crate::commands::import::skip::Skip;
 use crate::commands::node::state;
 use crate::files::inventory::node::{OPTIONAL, SAME, is_empty};

@@ -10,7 +10,7 @@ use bessemer_proto::v1;
 use bessemer_wire::mask::{MASK, masked};
 use serde_json::Value;
 
-use super::disks::{BLANK, DiskSummary};
+use super::disk_summary::{BLANK, DiskSummary};
 use super::options::EXTERNAL;
 use super::read::{Server, own_address};
 use super::report::{Check, Level, Next, Outcome, Report};

@@ -16,7 +16,7 @@ use serde_json::{Map, Value, json};
 
 use super::pseudonyms::Collector;
 use super::report::Report;
-use crate::failure::Failure;
+use crate::failure::{Failure, failed};
 use crate::output::quantity;
 
 pub(super) const TREE_BEFORE: &str = "tree-before.json";
@@ -69,7 +69,7 @@ impl Archive {
     ) -> Result<PathBuf, Failure> {
         let written =
             files(&report.for_archive(), evidence, directory).and_then(|it| self.pack(it));
-        written.map_err(super::failed(&format!("cannot write {}", self.path.display())))?;
+        written.map_err(failed(&format!("cannot write {}", self.path.display())))?;
         self.is_written = true;
         Ok(self.path.clone())
     }

@@ -18,7 +18,7 @@ use super::read::{Server, hardware};
 use super::report::{Check, Outcome};
 use super::run::{Checked, Run};
 use super::services::{NODE, Services, verb};
-use super::{disks, network_boot};
+use super::{disk_summary, disks, network_boot};
 use crate::arguments::to_struct;
 use crate::commands::bmc::failure;
 use crate::failure::Failure;
@@ -175,7 +175,7 @@ fn judge_survey(run: &Run<'_>, status: &v1::NodeStatus) {
     let inventory = status.inventory.clone().unwrap_or_default();
     let survey: Vec<_> = status.survey.iter().map(json).collect();
     run.attach("machine.json", json!({"inventory": json(&inventory), "survey": survey}));
-    run.report.borrow_mut().disks = disks::summaries(&status.survey);
+    run.report.borrow_mut().disks = disk_summary::summaries(&status.survey);
     for port in inventory.details.iter().flat_map(|it| &it.interfaces) {
         if let Some(v1::Neighbour { system_name, port_id, .. }) = &port.neighbour {
             run.add_note(format!("{} is connected to {system_name} {port_id}", port.name));

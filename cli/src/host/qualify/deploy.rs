@@ -7,13 +7,13 @@ use bessemer_domain::model::node::{Architecture, StaticNetwork};
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::{message, v1};
 
+use super::disks;
 use super::image::{self, TestImage};
 use super::interrupts::note;
 use super::report::{Check, Outcome, Row};
 use super::run::{Checked, Run};
 use super::services::{NODE, Services, verb};
-use super::{disks, failed};
-use crate::failure::Failure;
+use crate::failure::{Failure, failed};
 use crate::output::quantity;
 
 /// The default of `--boot-timeout`, which gives way to a longer time for a boot.

@@ -4,6 +4,7 @@ mod advice;
 mod archive;
 mod boot;
 mod deploy;
+mod disk_summary;
 mod disks;
 mod erase;
 mod hazards;
@@ -26,7 +27,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bessemer_hardware::redfish::{Redfish, transcript};
-use bessemer_runtime::{chain, telemetry};
+use bessemer_runtime::telemetry;
 use tokio::time::timeout;
 
 use self::archive::Archive;
@@ -34,7 +35,7 @@ use self::interrupts::Interrupts;
 pub(crate) use self::options::Qualify;
 use self::report::Level;
 use self::run::Run;
-use crate::failure::Failure;
+use crate::failure::{Failure, failed};
 use crate::output::{Format, print};
 
 const LOGOUT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -96,8 +97,4 @@ async fn levels(run: &Run<'_>, redfish: &Redfish, directory: &Path) -> Result<()
     }
     advice::add(run, &server, survey.as_ref());
     Ok(())
-}
-
-fn failed<E: std::error::Error + 'static>(what: &str) -> impl Fn(E) -> Failure {
-    move |error| Failure::failed(format!("{what}: {}", chain(&error)))
 }

@@ -11,9 +11,8 @@ use bessemer_host::manager::check_network_boot;
 use bessemer_host::plan::dnsmasq;
 use tokio::process::Command;
 
-use super::failed;
 use super::services::Services;
-use crate::failure::Failure;
+use crate::failure::{Failure, failed};
 
 /// A dnsmasq that cannot bind its ports exits at once.
 const START_TIME: Duration = Duration::from_secs(1);

@@ -9,6 +9,7 @@ use bessemer_domain::model::node::{JsonMap, NodeSpec, StaticNetwork, key_problem
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::site::settings;
 
+use super::disk_summary::is_same_serial;
 use super::report::Level;
 use crate::arguments::{ArgumentError, KeyValue, duration, read_object};
 use crate::commands::bmc::driver_info;
@@ -158,9 +159,4 @@ impl Qualify {
         }
         Ok(())
     }
-}
-
-/// Compares as root device hints do.
-pub(super) fn is_same_serial(one: &str, other: &str) -> bool {
-    one.trim().to_lowercase() == other.trim().to_lowercase()
 }

@@ -13,15 +13,15 @@ use bessemer_proto::{message, v1};
 use serde_json::Value;
 
 use super::archive::TREE_BEFORE;
+use super::disk_summary::is_same_serial;
+use super::hazards;
 use super::interrupts::note;
-use super::options::is_same_serial;
 use super::report::{Check, Level, Outcome};
 use super::run::{Checked, Run};
 use super::services::{NODE, Services, verb};
-use super::{failed, hazards};
 use crate::arguments::to_struct;
 use crate::commands::bmc::{failure, pin};
-use crate::failure::Failure;
+use crate::failure::{Failure, failed};
 use crate::output::quantity;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::disks::DiskSummary;
+use super::disk_summary::DiskSummary;
 use crate::failure::Failure;
 use crate::output::{Table, fields, quantity};
 

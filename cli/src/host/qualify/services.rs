@@ -20,9 +20,8 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::failed;
 use super::image_port::ImagePort;
-use crate::failure::Failure;
+use crate::failure::{Failure, failed};
 use crate::host::dev::pki::Pki;
 
 /// The name of the node, and of its conductor.

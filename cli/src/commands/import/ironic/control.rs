@@ -7,7 +7,9 @@ use bessemer_proto::{message, v1};
 use futures::{StreamExt, stream};
 use serde_json::Value;
 
-use super::{AT_ONCE, Outcome, Run, is_observed, records, text};
+use super::records;
+use super::run::{AT_ONCE, Outcome, Run, is_observed};
+use crate::commands::import::item::text;
 use crate::commands::import::skip::Skip;
 use crate::commands::import::takeover;
 use crate::failure::Failure;

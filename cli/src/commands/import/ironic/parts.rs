@@ -11,11 +11,38 @@ use prost_types::FieldMask;
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::{Outcome, PORT, PORTGROUP, Run, is_observed, records, text};
+use super::records;
+use super::run::{Outcome, Run, is_observed};
 use crate::arguments::to_struct;
+use crate::commands::import::item::text;
 use crate::commands::import::skip::Skip;
 use crate::failure::Failure;
 use crate::files::inventory::node;
+
+const PORT: [&str; 12] = [
+    "address",
+    "pxe_enabled",
+    "physical_network",
+    "extra",
+    "name",
+    "description",
+    "portgroup_uuid",
+    "local_link_connection",
+    "is_smartnic",
+    "vendor",
+    "category",
+    "available_for_dynamic_portgroup",
+];
+const PORTGROUP: [&str; 8] = [
+    "name",
+    "address",
+    "mode",
+    "standalone_ports_supported",
+    "properties",
+    "physical_network",
+    "category",
+    "extra",
+];
 
 /// The replacements for Ironic's ids of ports and port groups that were once deleted here.
 #[derive(Default)]
@@ -47,6 +74,67 @@ impl Run<'_> {
                 self.part_of_node(kind, &ids.apply(item), node).await
             }
             outcome => outcome,
+        }
+    }
+
+    pub(super) async fn part_of_node(&self, kind: &str, item: &Value, node: String) -> Outcome {
+        if self.take_over
+            && let Ok(other) =
+                Box::pin(records::node_of(&self.session.client, kind, text(item, "uuid"))).await
+            && other != node
+        {
+            return Err(Skip::OfAnotherNode { kind: kind.to_string(), other });
+        }
+        let (client, id, command_id) = (&self.session.client, text(item, "uuid"), String::new());
+        match kind {
+            "port" => {
+                let get = client.get_port(v1::GetPortRequest { port: id.clone(), stale_ok: false });
+                self.ensure(
+                    get,
+                    client.create_port(v1::CreatePortRequest {
+                        command_id,
+                        id,
+                        node,
+                        spec: Some(node::message(item, &PORT)?),
+                    }),
+                )
+                .await
+            }
+            "port group" => {
+                let get = client.get_portgroup(v1::GetPortgroupRequest {
+                    portgroup: id.clone(),
+                    stale_ok: false,
+                });
+                self.ensure(
+                    get,
+                    client.create_portgroup(v1::CreatePortgroupRequest {
+                        command_id,
+                        id,
+                        node,
+                        spec: Some(node::message(item, &PORTGROUP)?),
+                    }),
+                )
+                .await
+            }
+            _ => {
+                let get = client.get_allocation(v1::GetAllocationRequest {
+                    allocation: id.clone(),
+                    stale_ok: false,
+                });
+                let spec =
+                    Some(node::message(item, &["resource_class", "traits", "owner", "extra"])?);
+                self.ensure(
+                    get,
+                    client.create_allocation(v1::CreateAllocationRequest {
+                        command_id,
+                        id,
+                        name: text(item, "name"),
+                        spec,
+                        node,
+                    }),
+                )
+                .await
+            }
         }
     }
 

@@ -9,8 +9,8 @@ use bessemer_proto::{message, v1};
 use prost_types::FieldMask;
 use serde_json::{Map, Value};
 
-use super::text;
 use crate::arguments::to_struct;
+use crate::commands::import::item::text;
 use crate::commands::import::skip::Skip;
 use crate::commands::import::takeover::SAVED_FLAGS;
 use crate::files::inventory::node::{OPTIONAL, SAME, has_automatic_lessee};
