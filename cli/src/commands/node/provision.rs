@@ -79,7 +79,7 @@ pub(crate) struct Clean {
     #[command(flatten)]
     order: Order,
     /// `erase_devices_metadata` (partition tables and signatures), `erase_devices` (overwrites the
-    /// disks), `delete_configuration` or `create_configuration` (software RAID); repeatable
+    /// disks), `delete_configuration`, `create_configuration` (RAID) or `clear_tpm`; repeatable
     #[arg(
         long = "clean-step",
         value_name = "STEP",

@@ -188,7 +188,7 @@ fn prefix_of(mask: IpAddr) -> Option<u8> {
 }
 
 impl fmt::Display for StaticNetwork {
-    /// The lines that the ramdisk's shell reads; `docs/guides/ramdisk.md` has their format.
+    /// The lines that the ramdisk's shell reads; `docs/reference/ramdisk.md` has their format.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.lines.iter().try_for_each(|line| writeln!(f, "{line}"))
     }
