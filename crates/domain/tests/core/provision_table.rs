@@ -37,7 +37,7 @@ fn page() -> String {
     let mut page = String::from(
         "# Provision states\n\n\
          Every state of a node and every move between them, written from the table that decides them. The names are \
-         Ironic's. A move is made by a verb of a user, such as `deploy`, or by how the work goes: `done`, `fail`, `wait` (the \
+         Ironic's. A move is made by an operation of a user, such as `deploy`, or by how the work goes: `done`, `fail`, `wait` (the \
          agent's turn), `resume` (the conductor's turn again), `hold` (a person's turn, which `unhold` ends). `stage` starts \
          [staging an image](../guides/fast-deployments.md#staging), and `revert` ends one that failed or was aborted. \
          `revert` to `active` is an `abort` after a failure that has [destroyed nothing](../guides/safety.md#the-system-on-the-machine).\n\n\
@@ -48,7 +48,7 @@ fn page() -> String {
         writeln!(page, "    {from} --> {to}: {}", row.trigger).unwrap();
     }
     page.push_str(
-        "```\n\n| state | on its way to | verbs | moves by itself |\n|---|---|---|---|\n",
+        "```\n\n| state | on its way to | operations | moves by itself |\n|---|---|---|---|\n",
     );
     for state in ProvisionState::ALL {
         let rows = TRANSITIONS.iter().filter(|row| row.from == *state);
