@@ -1,9 +1,9 @@
 //! Surveys of a machine's disks, and the rules that travel with an agent's task.
 
-use bessemer_domain::model::node::{Disk, DiskPolicy};
+use bessemer_domain::model::node::DiskPolicy;
 use bessemer_domain::model::survey::{
-    Access, Alias, ArrayId, Bus, Contents, DiskRules, Fate, Home, Location, Place, PreviewedDisks,
-    Relocation, RootRequest, ShownDisk, Source, Survey, SurveyedDisk, Writer, identity,
+    Access, Alias, ArrayId, Bus, Contents, DiskRules, Fate, Location, PreviewedDisks, Replaced,
+    RootRequest, ShownDisk, Source, Survey, SurveyedDisk,
 };
 use bessemer_proto::v1;
 use serde::Serialize;
@@ -92,13 +92,11 @@ pub fn survey_from_proto(disks: Vec<v1::SurveyedDisk>) -> Survey {
     build!(Survey { source: Source::Agent, disks: disks.into_iter().map(from_proto).collect() })
 }
 
-/// The rules, and what is known from earlier boots, as the policy of a task. In a rebuild,
-/// `replaced` has the known disks of the previous system.
+/// The rules, and what is known from earlier boots, as the policy of a task.
 #[must_use]
 pub fn policy_to_proto(
     rules: DiskRules,
-    earlier: &[Disk],
-    replaced: Option<&[Disk]>,
+    root: &RootRequest,
     previewed: Option<&PreviewedDisks>,
 ) -> v1::DiskPolicy {
     let shown = |it: &ShownDisk| {
@@ -108,9 +106,9 @@ pub fn policy_to_proto(
         })
     };
     let history = build!(v1::DiskHistory {
-        earlier: earlier.iter().map(disk_to_proto).collect(),
-        is_rebuild: replaced.is_some(),
-        replaced: replaced.into_iter().flatten().map(disk_to_proto).collect(),
+        earlier: root.earlier.iter().map(disk_to_proto).collect(),
+        is_rebuild: root.replaced.is_some(),
+        replaced: root.replaced.iter().flat_map(|it| &it.disks).map(disk_to_proto).collect(),
         previewed: previewed.iter().flat_map(|it| &it.disks).map(shown).collect(),
         previewed_source: previewed.map(|it| name(it.source)).unwrap_or_default(),
     });
@@ -146,15 +144,13 @@ pub fn rules_from_proto(policy: &v1::DiskPolicy) -> DiskRules {
 /// A request without hints, with the history in a task's policy. A current conductor has chosen the
 /// disk already, and sends hints that name it.
 #[must_use]
-pub fn root_request_from_proto(policy: &v1::DiskPolicy, survey: &Survey) -> RootRequest {
-    let mut history = policy.history.clone().unwrap_or_default();
-    let earlier: Vec<_> = history.earlier.into_iter().map(disk_from_proto).collect();
-    let disk = history.replaced.pop().map(disk_from_proto);
-    let place = disk.map_or(Place::Unknown(Writer::Adoption), Place::Disk);
+pub fn root_request_from_proto(policy: &v1::DiskPolicy) -> RootRequest {
+    let history = policy.history.clone().unwrap_or_default();
+    let replaced =
+        build!(Replaced { disks: history.replaced.into_iter().map(disk_from_proto).collect() });
     build!(RootRequest {
-        home: history.is_rebuild.then(|| Home::new(place, [].into())),
-        relocation: Relocation::Reset,
-        missing: identity::missing(&earlier, &survey.plain_disks()),
+        earlier: history.earlier.into_iter().map(disk_from_proto).collect(),
+        replaced: history.is_rebuild.then_some(replaced),
     })
 }
 

@@ -9,9 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bessemer_domain::model::node::BootMode;
-use bessemer_domain::model::survey::{
-    Fate, Home, Location, Place, Relocation, Shortfall, Survey, SurveyedDisk, Work, plan,
-};
+use bessemer_domain::model::survey::{Fate, Location, Shortfall, Survey, SurveyedDisk, Work, plan};
 use bessemer_proto::v1::{Disk, DiskPolicy, Inventory, NetworkInterface};
 use bessemer_runtime::proxy::{InvalidProxy, Proxy};
 use bessemer_runtime::tls::Transport;
@@ -228,7 +226,7 @@ impl Machine {
 
     /// The index of the disk whose system the task replaces.
     pub(crate) fn replaced_disk(&self, survey: &Survey) -> Option<usize> {
-        let request = root_request_from_proto(&self.disk_policy, survey);
+        let request = root_request_from_proto(&self.disk_policy).resolved(survey);
         request.home?.find(survey, &request.missing, &Shortfall::default())
     }
 
@@ -248,16 +246,12 @@ impl Machine {
         is_own: bool,
     ) -> Result<FoundDisk, TaskError> {
         let mut survey = self.survey();
-        let mut request = root_request_from_proto(&self.disk_policy, &survey);
+        let mut request = root_request_from_proto(&self.disk_policy).resolved(&survey);
         // The history does not say whether these were replaced.
         survey.missing_count = request.missing.len();
         request.hints = hints.clone().into_iter().collect();
         request.is_own = is_own;
-        if let Some(kept) = kept {
-            request.home =
-                Some(Home::new(Place::Disk(disk_from_proto(kept)), request.hints.clone()));
-            request.relocation = Relocation::Never;
-        }
+        request.kept = kept.map(disk_from_proto);
         let work = Work::new(Some(request), Fate::Kept);
         let planned = self.plan_unchecked(survey, &work).approved()?;
         self.check_previewed(&planned)?;

@@ -11,6 +11,9 @@ use crate::checks::CheckError;
 use crate::plan::dnsmasq::Unservable;
 use crate::plan::watchdog::Fault;
 
+/// The end of an error in a host's status that may pass without an operator.
+pub const SELF_REPAIR: &str = "the manager restarts it until it works";
+
 /// Each message is complete without its source, because `doctor` shows it as one line.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -28,7 +31,7 @@ pub enum Error {
     NotUpdated { file: &'static str, reason: String },
     #[error("{program} would not start again: {reason}")]
     WouldNotStart { program: &'static str, reason: CheckError },
-    #[error("the NATS server {0}; the manager restarts it until it works")]
+    #[error("the NATS server {0}; {SELF_REPAIR}")]
     Nats(Fault),
     #[error("the NATS server is stopped until the disk of {} has free space", .0.display())]
     DiskFull(PathBuf),

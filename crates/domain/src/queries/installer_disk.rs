@@ -75,7 +75,7 @@ pub fn installer_disk(
     }
     let is_own = deployment.spec.installation.as_ref().is_some_and(|it| it.ks_template.is_some());
     let request = root_request(state, node);
-    let has_record = request.kept().and_then(Home::disk).is_some();
+    let has_record = request.home_to_keep().and_then(Home::disk).is_some();
     if is_own && hints.is_empty() && !has_record && !policy.protects_disks() {
         return Ok(InstallerDisk::default());
     }
@@ -151,7 +151,7 @@ fn planned(state: &State, node: &Node) -> Result<Option<Disk>, Problem> {
     let request = root_request(state, node);
     let mut survey = last_survey(state, node).into_owned();
     if survey.source == Source::Bmc || survey.is_outdated || survey.disks.is_empty() {
-        return Ok(request.kept().and_then(Home::disk).cloned());
+        return Ok(request.home_to_keep().and_then(Home::disk).cloned());
     }
     // A node with a system cannot be inspected, so its new disks are unknown.
     let is_unknown = selected(&request.hints, &survey.plain_disks()).is_empty();

@@ -53,7 +53,7 @@ pub fn python_agent_root(state: &State, node: &Node) -> Result<PythonAgentRoot, 
         root.hints = id.or_else(|| size_hint(&volume.disk)).into_iter().collect();
         return Ok(root);
     }
-    let kept = request.kept().and_then(Home::disk);
+    let kept = request.home_to_keep().and_then(Home::disk);
     let is_listed = |it: &&Disk| missing(std::slice::from_ref(it), &listing).is_empty();
     if let Some(home) = kept.filter(|it| request.is_own || is_listed(it)) {
         return Ok(on_system_disk(home, &request.hints, &survey));
@@ -145,7 +145,7 @@ pub fn for_python_agent(state: &State, node: &Node) -> Node {
 
 /// The root volume, if the request has no hints and no system's disk comes first.
 fn default_volume(request: &RootRequest) -> Option<&RootVolume> {
-    let has_home = request.kept().and_then(Home::disk).is_some();
+    let has_home = request.home_to_keep().and_then(Home::disk).is_some();
     request.volume.as_ref().filter(|it| request.hints.is_empty() && (it.is_unused || !has_home))
 }
 

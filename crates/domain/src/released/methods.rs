@@ -5,6 +5,7 @@ use crate::machine::rules::network;
 use crate::machine::rules::rollout::stages;
 use crate::machine::{Command, EventRecord, State, StoredParts};
 use crate::model::Rejection;
+use crate::model::allocation::{AllocationOutcome, NO_NODE_FITS, Shortage};
 use crate::model::erasure::ChainedReport;
 use crate::model::ids::NodeId;
 use crate::model::ids::{ConductorId, Incarnation};
@@ -142,5 +143,33 @@ impl Invalid {
     #[must_use]
     pub fn is_allocated_node(&self) -> bool {
         self.field == "node" && self.reason.starts_with(HAS_ALLOCATION)
+    }
+}
+
+impl Shortage {
+    /// The shortage for which a request was refused, if that was the reason.
+    #[must_use]
+    pub fn of_refusal(invalid: &Invalid) -> Option<Self> {
+        Self::from_message(&invalid.to_string())
+    }
+
+    /// The shortage for which an allocation has failed, from feature level 7.
+    #[must_use]
+    pub fn of_outcome(outcome: &AllocationOutcome) -> Option<Self> {
+        let AllocationOutcome::Error(text) = outcome else { return None };
+        Self::from_message(text.strip_prefix(NO_NODE_FITS)?)
+    }
+
+    /// The shortage whose message, which is stored format, equals `text`.
+    fn from_message(text: &str) -> Option<Self> {
+        let (head, details) = text.split_once(": ")?;
+        let mut numbers = head.split(' ').filter_map(|word| word.parse().ok());
+        let shortage = Self {
+            condition: head.split('`').nth(1)?.to_owned(),
+            found: numbers.next()?,
+            needed: numbers.next()?,
+            details: details.to_owned(),
+        };
+        (Invalid::from(shortage.clone()).to_string() == text).then_some(shortage)
     }
 }

@@ -1,4 +1,4 @@
-//! The public paths of versions 0.1.0 and 0.2.0. Nothing in the workspace uses them.
+//! The public paths of released versions. Nothing in the workspace uses them.
 #![expect(clippy::missing_errors_doc, reason = "the items that these stand for have the docs")]
 
 mod effect;

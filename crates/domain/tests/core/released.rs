@@ -2,9 +2,10 @@
 
 use bessemer_domain::effects::{Effect, effect};
 use bessemer_domain::ids::ConductorId;
+use bessemer_domain::model::allocation::{AllocationOutcome, Shortage};
 use bessemer_domain::node::{BootMode, ImageBoot, Step, check_offered};
 use bessemer_domain::site::{Site, settings};
-use bessemer_domain::{FeatureLevel, readiness};
+use bessemer_domain::{FeatureLevel, Invalid, readiness};
 
 use crate::node_record::active_at;
 use crate::world::{World, deployment, node_id, requested};
@@ -55,4 +56,16 @@ fn effect_has_its_released_type() {
         effect(&world.state, world.node(), &conductor.id, conductor.registration.incarnation);
     let plan = world.node().plan.as_ref().unwrap().id;
     assert_eq!(found, Some(Effect::RunStep { epoch: 1, plan, index: 0, step: Step::PrepareImage }));
+}
+
+#[test]
+fn shortage_is_read_from_its_stored_message() {
+    let reason = "leaves 1 of the 3 needed: none has `CUSTOM_GPU`: 2 lack it";
+    let refusal = Invalid::new("condition", "traits", reason);
+    let shortage = Shortage::of_refusal(&refusal).unwrap();
+    assert_eq!((shortage.condition.as_str(), shortage.found, shortage.needed), ("traits", 1, 3));
+    assert_eq!(shortage.details, "none has `CUSTOM_GPU`: 2 lack it");
+    let outcome = AllocationOutcome::Error(format!("no node fits: {refusal}"));
+    assert_eq!(Shortage::of_outcome(&outcome), Some(shortage));
+    assert_eq!(Shortage::of_refusal(&Invalid::new("count", "traits", reason)), None);
 }

@@ -270,12 +270,14 @@ impl From<Invalid> for ApiError {
 impl From<access::Refusal> for ApiError {
     fn from(refusal: access::Refusal) -> Self {
         let message = refusal.to_string();
+        let denied = |project: &str, what| {
+            let who = format!("{PROJECT_CALLER}{project}");
+            Self::from(Failure::PermissionDenied { who, what, message: message.clone() })
+        };
         match refusal {
-            access::Refusal::Denied { project, action: what, cause, .. } => {
-                let who = format!("{PROJECT_CALLER}{project}");
-                cause
-                    .into_iter()
-                    .fold(Failure::PermissionDenied { who, what, message }.into(), Self::because)
+            access::Refusal::Denied { project, action, .. } => denied(&project, action),
+            access::Refusal::Held { project, .. } => {
+                denied(&project, "change".to_owned()).because(Cause::RestoreHold)
             }
             access::Refusal::Rejected(Refused {
                 rejection: Rejection::Invalid(it),

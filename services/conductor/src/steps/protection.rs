@@ -4,7 +4,7 @@ use bessemer_domain::model::disks::Hints;
 use bessemer_domain::model::node::{DiskPolicy, Node, RaidLayout};
 use bessemer_domain::model::survey::identity::stable_hints;
 use bessemer_domain::model::survey::protection::{for_devices, has_unmatched_id, is_unmatched};
-use bessemer_domain::model::survey::{DiskRules, Fate, Location, Shortfall, Survey};
+use bessemer_domain::model::survey::{DiskRules, Fate, Location, RootRequest, Shortfall, Survey};
 use bessemer_domain::queries::disks;
 use bessemer_domain::{Reason, State};
 use bessemer_hardware::WantedVolume;
@@ -114,12 +114,12 @@ pub(super) async fn for_agent(
         }
     }
     read(context, job, |state, node| {
-        let former = state.former_disk(node);
-        let replaced = state.replaces_system(node).then_some(former.as_slice());
+        let mut root = RootRequest::default();
+        root.replaced = state.replaced_system(node.id);
         // The hints for a chosen disk may also describe one that it has replaced.
         let is_chosen = state.root_disk(node).is_some();
-        let earlier = if is_chosen { seen.plain_disks() } else { state.known_disks(node) };
-        policy_to_proto(rules, &earlier, replaced, state.previewed_disks(node.id))
+        root.earlier = if is_chosen { seen.plain_disks() } else { state.known_disks(node) };
+        policy_to_proto(rules, &root, state.previewed_disks(node.id))
     })
 }
 

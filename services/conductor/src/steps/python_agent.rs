@@ -59,7 +59,9 @@ pub(super) async fn withdraw_suggestion(
 
 /// The failure of a write, with the agent's message for a lost root disk in our terms.
 pub(super) fn explain(context: &Context, job: &Job, failure: Failure) -> Failure {
-    match read(context, job, |state, node| root_request(state, node).kept()?.disk().cloned()) {
+    match read(context, job, |state, node| {
+        root_request(state, node).home_to_keep()?.disk().cloned()
+    }) {
         Ok(Some(kept)) if failure.message.contains(NO_DISK) => {
             let message = format!(
                 "the root disk {kept} is not available, and nothing was written: {}",

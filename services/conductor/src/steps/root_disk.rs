@@ -131,7 +131,8 @@ async fn choose(context: &Context, job: &Job) -> Result<(), Failure> {
     if let Step::Plugin(_) = job.step {
         // It may create the disk, or need none. Hints with the id of a lost disk match nothing.
         let is_exact = |it: &Disk| request.is_own && id_hint(it, &[]).is_some();
-        let may_mistake = request.kept().and_then(Home::disk).is_some_and(|it| !is_exact(it));
+        let may_mistake =
+            request.home_to_keep().and_then(Home::disk).is_some_and(|it| !is_exact(it));
         // Without a later write, nothing else would keep it from the data that its hints match.
         let matches_data = hints
             .as_ref()

@@ -32,6 +32,7 @@ use self::services::Services;
 pub use self::services::{NATS, NETWORK_BOOT, check_network_boot};
 use crate::certificates::{self, Renew};
 use crate::checks::Checks;
+pub use crate::error::SELF_REPAIR;
 use crate::files::record::{RETIRED_FILE, Record};
 use crate::files::{Access, HostDirs, Membership, Service, Snapshot};
 use crate::plan::View;

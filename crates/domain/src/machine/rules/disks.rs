@@ -7,7 +7,9 @@ use crate::model::node::{DeploymentSpec, Disk, DiskPolicy, Node};
 use crate::model::survey::identity::{
     Recognized, describing_hints, id_hint, recognize, stable_hints,
 };
-use crate::model::survey::{Home, Location, PreviewedDisks, RootVolume, Survey};
+use crate::model::survey::{
+    Home, Location, Place, PreviewedDisks, Replaced, RootVolume, Survey, Writer,
+};
 use crate::model::{FeatureLevel, Invalid};
 
 impl State {
@@ -107,6 +109,17 @@ impl State {
     #[must_use]
     pub fn replaces_system(&self, node: &Node) -> bool {
         self.current_storage(node).system.is_replaced()
+    }
+
+    /// The system that the node's deployment replaces.
+    #[must_use]
+    pub fn replaced_system(&self, node: NodeId) -> Option<Replaced> {
+        let node = self.node(node).filter(|it| self.replaces_system(it))?;
+        let is_written = |it: Home| it.place != Place::Unknown(Writer::Adoption);
+        Some(Replaced {
+            disks: self.former_disk(node).into_iter().collect(),
+            was_written: self.home(node).is_some_and(is_written),
+        })
     }
 
     /// The disk of the system that the node's deployment replaces, even once another is written.

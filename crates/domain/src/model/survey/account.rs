@@ -35,7 +35,7 @@ impl Erasure {
     }
 }
 
-fn disks_of(media: &[Medium]) -> Vec<Disk> {
+pub(super) fn disks_of(media: &[Medium]) -> Vec<Disk> {
     let disk = |medium: &Medium| Disk {
         name: medium.device.clone(),
         size_bytes: medium.size_bytes,

@@ -136,7 +136,8 @@ pub fn plan(survey: &Survey, given: &DiskRules, work: &Work) -> DiskPlan {
     let mut refusals = Vec::from_iter(doubt.clone());
     let flags = disk_flags(survey, rules, &mut refusals);
     let erases = work.others == Fate::Erased;
-    let root = work.root.as_ref().map(|it| root::choose(survey, &flags, given, it, erases));
+    let request = work.root.clone().map(|it| it.resolved(survey));
+    let root = request.map(|it| root::choose(survey, &flags, given, &it, erases));
     let root = root.and_then(|chosen| chosen.map_err(|it| refusals.push(it)).ok());
     // Whichever disks the protection means, such a write does not touch their data.
     if work.others == Fate::Kept && root.is_some_and(|it| it.is_harmless) {

@@ -10,11 +10,11 @@
 //! array with `is_root_volume: true` comes first there. One with `false` needs hints that select
 //! it, and no other disk.
 
-use super::identity::{has_other_ids, has_similar_size, stable_hints};
+use super::identity::{has_other_ids, has_similar_size, missing, stable_hints};
 use super::plan::DiskFlags;
 use super::root_refusal as refusal;
 use super::{
-    DiskRules, Home, Place, RootVolume, Selector, Shortfall, Source, Survey, Writer, list,
+    DiskRules, Home, Place, Replaced, RootVolume, Selector, Shortfall, Source, Survey, Writer, list,
 };
 use crate::model::Problem;
 use crate::model::disks::{Hints, ROOT_BYTES_MIN, has_operator, root_candidates};
@@ -46,6 +46,12 @@ pub struct RootRequest {
     pub missing: Vec<Disk>,
     /// Whether the disk was accepted before, even if it has a cluster file system.
     pub is_own: bool,
+    /// The disk that the deployment must stay on. See [`Self::resolved`].
+    pub kept: Option<Disk>,
+    /// The disks of earlier boots. See [`Self::resolved`].
+    pub earlier: Vec<Disk>,
+    /// The system that a rebuild replaces. See [`Self::resolved`].
+    pub replaced: Option<Replaced>,
 }
 
 /// The rule by which a deployment may leave the system's disk.
@@ -65,6 +71,22 @@ pub enum Relocation {
 }
 
 impl RootRequest {
+    /// An agent's task, like a caller of 0.3.0, describes the history by `kept`, `earlier` and
+    /// `replaced`. This converts them to the fields that the rules read.
+    #[must_use]
+    pub fn resolved(mut self, survey: &Survey) -> Self {
+        self.missing.extend(missing(&std::mem::take(&mut self.earlier), &survey.plain_disks()));
+        if let Some(replaced) = self.replaced.take() {
+            self.home = Some(replaced.home());
+            self.relocation = Relocation::Reset;
+        }
+        if let Some(kept) = self.kept.take() {
+            self.home = Some(Home::new(Place::Disk(kept), self.hints.clone()));
+            self.relocation = Relocation::Never;
+        }
+        self
+    }
+
     /// The hints for this boot. The WWN of the root volume also names one that was made again, and
     /// lapses once the BMC shows that the volume was deleted.
     fn hints_in(&self, survey: &Survey) -> Hints {
@@ -85,7 +107,7 @@ impl RootRequest {
 
     /// The system's disk, if the request asks for no other.
     #[must_use]
-    pub fn kept(&self) -> Option<&Home> {
+    pub fn home_to_keep(&self) -> Option<&Home> {
         let home = self.home.as_ref().filter(|_| self.relocation != Relocation::Reset);
         home.filter(|it| it.is_meant_by(&self.hints))
     }
@@ -126,7 +148,7 @@ pub(super) fn choose(
     let shortfall = shortfall.unwrap_or_default();
     let found = home.and_then(|it| it.find(survey, &request.missing, &shortfall));
     let found = found.filter(|it| !survey.is_member(&survey.disks[*it].disk));
-    let stays = found.filter(|it| request.kept().is_some() && !flags.is_protected[*it]);
+    let stays = found.filter(|it| request.home_to_keep().is_some() && !flags.is_protected[*it]);
     let choice = Choice::new(survey, flags, request, erases);
     let is_volume_first = home.is_none() || request.prefers_volume();
     let volume = choice.as_ref().ok().filter(|_| is_volume_first).map(Choice::volume);
@@ -204,7 +226,7 @@ impl<'a> Choice<'a> {
         if let Some(index) = chosen.or_else(|| self.named(home, found)) {
             return Ok(index);
         }
-        let lost = request.kept().and_then(Home::disk);
+        let lost = request.home_to_keep().and_then(Home::disk);
         let refuse = |disk, rest: &str| {
             let cause = match found {
                 Some(_) => "properties.skip_block_devices protects it".to_owned(),
@@ -212,7 +234,8 @@ impl<'a> Choice<'a> {
             };
             refusal::changed(disk, &format!("{cause}; {rest}"))
         };
-        let may_be_loose = request.kept().is_some() && found.is_none() && shortfall.total() > 0;
+        let may_be_loose =
+            request.home_to_keep().is_some() && found.is_none() && shortfall.total() > 0;
         if may_be_loose || (lost.is_some() && request.relocation == Relocation::Never) {
             let rest = "a disk is missing, so no other is taken for its replacement";
             return Err(lost.map_or_else(|| refusal::incomplete(survey), |it| refuse(it, rest)));
@@ -276,7 +299,7 @@ impl<'a> Choice<'a> {
             return alike.iter().copied().filter(is_free).collect();
         }
         // A disk that can boot and fits better may be the system's, or a copy of it.
-        let is_lost = found.is_none() && self.request.kept().is_some() && !self.erases;
+        let is_lost = found.is_none() && self.request.home_to_keep().is_some() && !self.erases;
         let is_better = |it: &usize, other: &usize| match self.hints.is_empty() {
             true => disks[*it].disk.size_bytes < disks[*other].disk.size_bytes,
             false => alike.contains(it),
@@ -301,7 +324,8 @@ impl<'a> Choice<'a> {
             && (is_link
                 || hints.contains_key("by_path")
                 || !gone.clone().any(|it| has_other_ids(it, &self.survey.disks[only].disk)));
-        let is_changed = !hints.is_empty() && request.kept().is_none() && gone.next().is_none();
+        let is_changed =
+            !hints.is_empty() && request.home_to_keep().is_none() && gone.next().is_none();
         // Nothing shows which kernel name an unrecorded disk has had.
         let is_clear =
             home.disk().is_some() || KERNEL_HINTS.iter().all(|it| !hints.contains_key(*it));

@@ -32,12 +32,21 @@ pub enum Refusal {
         node: String,
         /// The rule that applies.
         reason: String,
-        /// Set if the refusal ends without a change of the project's rights.
-        cause: Option<Cause>,
     },
     /// The node does not exist for the project, or is not in a state that it may use.
     #[error(transparent)]
     Rejected(Refused),
+    /// An operator must first release the node after a restore.
+    #[error(
+        "project {project} may not change node {node}: an operator has not released it since a restore"
+    )]
+    #[non_exhaustive]
+    Held {
+        /// The caller's project.
+        project: String,
+        /// The node's name or id.
+        node: String,
+    },
 }
 
 impl From<Invalid> for Refusal {
@@ -66,7 +75,6 @@ pub fn denied(project: Option<&str>, action: &str, node: &Node, reason: &str) ->
         action: action.to_owned(),
         node: node.label(),
         reason: reason.to_owned(),
-        cause: None,
     }
 }
 
@@ -86,14 +94,8 @@ pub fn check_owner(project: Option<&str>, action: &str, node: &Node) -> Result<(
 /// # Errors
 /// The [`Refusal`].
 pub fn check_released(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
-    if project.is_some() && state.is_held(node.id) {
-        return Err(Refusal::Denied {
-            project: project.unwrap_or_default().to_owned(),
-            action: "change".to_owned(),
-            node: node.label(),
-            reason: "an operator has not released it since a restore".to_owned(),
-            cause: Some(Cause::RestoreHold),
-        });
+    if let Some(project) = project.filter(|_| state.is_held(node.id)) {
+        return Err(Refusal::Held { project: project.to_owned(), node: node.label() });
     }
     Ok(())
 }

@@ -71,7 +71,7 @@ fn disk_is_chosen_again_after_a_change_of_volumes() {
     complete(&mut world, None);
     assert_eq!(world.state.root_disk(world.node()), None);
     let request = disks::root_request(&world.state, world.node());
-    assert_eq!(request.kept().unwrap().disk(), Some(&disk("SYSTEM")));
+    assert_eq!(request.home_to_keep().unwrap().disk(), Some(&disk("SYSTEM")));
 }
 
 #[test]

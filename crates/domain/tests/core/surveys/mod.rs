@@ -6,6 +6,7 @@ mod fates;
 mod identity;
 mod orders;
 mod protection;
+mod released;
 mod root_disk;
 
 use bessemer_domain::model::disks::Hints;
