@@ -7,6 +7,7 @@ from pathlib import Path
 
 # This test runs the manual's commands. It lists the pages in the order that they depend on.
 GUIDE_TEST = "tests/integration/tests/dev/guide.rs"
+TOUR = "docs/guides/tour.md"
 
 # A comment, or the indented lines that follow an empty line.
 COMMENT_OR_BLOCK = re.compile(r"^<!--(.*?)-->|(?<=\n\n)(    [^\n]*\n(?:\n*    [^\n]*\n)*)", re.MULTILINE | re.DOTALL)
@@ -14,11 +15,7 @@ TOML = re.compile(r"\[|\S+ = ")
 
 
 def extract(source: Path, output: Path) -> None:
-    readme = (source / "README.md").read_text(encoding="utf-8")
-    start = readme.index("\n## A short tour")
-    # Empty lines replace the text before the tour, which keeps the line numbers.
-    tour = "\n" * readme.count("\n", 0, start) + readme[start : readme.index("\n## ", start + 1)]
-    _write(output / "tour.json", shell_blocks("README.md", tour))
+    _write(output / "tour.json", tour_blocks(source))
 
     manual: dict[str, dict[str, str]] = {}
     for page in manual_pages(source):
@@ -29,6 +26,17 @@ def extract(source: Path, output: Path) -> None:
     for directory in ("sdk/python/examples", "docs/examples"):
         for program in (source / directory).glob("*.py"):
             shutil.copyfile(program, output / program.name)
+
+
+def tour_blocks(source: Path) -> dict[str, dict[str, str]]:
+    if (source / TOUR).exists():
+        return shell_blocks(TOUR, (source / TOUR).read_text(encoding="utf-8"))
+    # Up to 0.3.0, the tour is a section of the README.
+    readme = (source / "README.md").read_text(encoding="utf-8")
+    start = readme.index("\n## A short tour")
+    # Empty lines replace the text before the tour, which keeps the line numbers.
+    tour = "\n" * readme.count("\n", 0, start) + readme[start : readme.index("\n## ", start + 1)]
+    return shell_blocks("README.md", tour)
 
 
 def _write(file: Path, examples: object) -> None:

@@ -1,4 +1,4 @@
-//! Runs the documentation's commands in order: the README's tour against one cluster, the manual's
+//! Runs the documentation's commands in order: the tour against one cluster, and the manual's other
 //! pages against another.
 //!
 //! An HTML comment before a command block controls the test. `<!-- not run: REASON -->` skips the
@@ -229,14 +229,13 @@ async fn follow(name: &str, text: &str, terminal: &Terminal) -> usize {
 }
 
 #[tokio::test]
-async fn readme_tour_runs() {
+async fn tour_runs() {
     let home = tempfile::tempdir().unwrap();
     let dev = Dev::start(&["--listen", "127.0.0.1:0"], &home.path().join("data")).await;
-    let readme = document("README.md");
-    let tour = readme.split("\n## ").find(|section| section.starts_with("A short tour")).unwrap();
+    let name = "docs/guides/tour.md";
     // An empty directory, as a new user has.
     let terminal = Terminal { home: home.path().to_owned(), api: dev.api.clone() };
-    let blocks_run = follow("README.md, the tour", tour, &terminal).await;
+    let blocks_run = follow(name, &document(name), &terminal).await;
     assert!(blocks_run > 0, "the tour has no commands");
     dev.interrupt().await;
 }
