@@ -12,6 +12,7 @@ use crate::model::disks::{Hints, selected};
 use crate::model::node::{DeployInterface, Disk, DiskHints, Node, PlanKind, Step, StepStatus};
 use crate::model::order::Part;
 use crate::model::survey::identity::{is_volume, stable_hints};
+use crate::model::survey::protection::listed_ids;
 use crate::model::survey::{
     DiskRules, Fate, Home, KnownDisks, ListedMedium, MediumKind, Place, Purpose, Relocation,
     RootRequest, Source, Survey, Work, Writer,
@@ -64,6 +65,11 @@ pub fn known_after(state: &State, node: &Node, mut survey: Survey) -> KnownDisks
 /// [`Invalid`] naming the property.
 pub fn rules(state: &State, node: &Node) -> Result<DiskRules, Invalid> {
     let mut policy = state.disk_policy(node)?;
+    // An id among alternatives counts as an entry of its own once its disk is missing.
+    let alternatives = policy.skip.iter().filter(|it| listed_ids(it) > 0);
+    let lost = alternatives.flat_map(|it| selected(it, state.missing_disks(node.id)));
+    let lost: Vec<_> = lost.filter_map(Disk::id_hint).map(|id| [id].into()).collect();
+    policy.skip.extend(lost);
     // A write can go on after the disks were reordered, and must still spare these.
     policy.skip.extend(state.protected_ids(node).into_iter().map(|id| [id].into()));
     Ok(DiskRules {

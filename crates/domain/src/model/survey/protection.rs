@@ -7,7 +7,7 @@
 use serde_json::json;
 
 use super::identity::{has_similar_size, stable_hints};
-use super::{DiskRules, Fate, ListedMedium, Selector, Survey, View, Work, plan};
+use super::{DiskRules, Fate, ListedMedium, MediumKind, Selector, Survey, View, Work, plan};
 use crate::model::disks::{Hints, selected};
 use crate::model::node::{DiskHints, DiskPolicy};
 use crate::model::{Problem, Reason};
@@ -40,15 +40,22 @@ pub fn is_unmatched(entry: &Hints, survey: &Survey) -> bool {
 /// Whether the entry lists more ids than it matches devices. The others may be drives of a volume.
 #[must_use]
 pub fn has_unmatched_id(entry: &Hints, survey: &Survey) -> bool {
-    let ids = entry.iter().filter(|(key, _)| *key == "serial" || key.starts_with("wwn"));
-    let listed = ids.map(|(_, value)| value.matches("<or>").count()).max();
-    listed.is_some_and(|it| it > selected(entry, &survey.plain_disks()).len())
+    listed_ids(entry) > selected(entry, &survey.plain_disks()).len()
 }
 
-/// Whether the entry names the volume, or one of its drives.
+/// The number of ids that the entry lists with `<or>`.
+pub(crate) fn listed_ids(entry: &Hints) -> usize {
+    let ids = entry.iter().filter(|(key, _)| *key == "serial" || key.starts_with("wwn"));
+    ids.map(|(_, value)| value.matches("<or>").count()).max().unwrap_or_default()
+}
+
+/// Whether the entry names the volume, or one of its drives. A model that no device has can only
+/// mean drives.
 fn names_part(entry: &Hints, volume: &ListedMedium, survey: &Survey) -> bool {
     let mut parts = survey.listed.iter().filter(|it| volume.is_on(it)).chain([volume]);
-    names_one_disk(entry) && parts.any(|it| selects(entry, it))
+    let is_model =
+        || entry.contains_key("model") && selected(entry, &survey.plain_disks()).is_empty();
+    parts.any(|it| selects(entry, it)) && (names_one_disk(entry) || is_model())
 }
 
 fn protects_volume(policy: &DiskPolicy, volume: &ListedMedium, survey: &Survey) -> bool {
@@ -170,14 +177,24 @@ pub fn on_controllers<'a>(
     let fates = plan(survey, &rules, &Work::new(None, Fate::AtRisk)).fates;
     let is_protected = |device: &usize| fates[*device].fate == Fate::Protected;
     let view = survey.view();
+    // A device that is protected as a listed volume is not one of the free drives.
+    let is_volume = |device: &usize| {
+        let mut media = view.media.iter().filter(|it| it.1.devices.contains(device));
+        match policy.skips(&view.devices[*device].disk) {
+            true => media.any(|(it, found)| it.kind == MediumKind::Volume && view.fills(found)),
+            false => media.any(|(it, _)| protects_volume(policy, it, survey)),
+        }
+    };
     let mut kept = Vec::new();
     for (medium, found) in view.media.iter().filter(|it| !listed.iter().any(|on| on.is_on(it.0))) {
         let mut parts = listed.iter().filter(|it| medium.is_on(it)).chain([*medium]);
+        let is_free = medium.kind == MediumKind::Drive && !found.is_by_id;
+        let may_be = |device: &usize| is_protected(device) && !(is_free && is_volume(device));
         // The BMC may give a protected device other ids than the agent does.
-        let mut unlisted = view.unlisted.iter().filter(|it| found.is_hidden && is_protected(it));
+        let mut unlisted = view.unlisted.iter().filter(|it| found.is_hidden && may_be(it));
         let is_kept = protects_volume(policy, medium, survey)
             || parts.any(|it| policy.skips(&it.disk))
-            || found.devices.iter().any(is_protected)
+            || found.devices.iter().any(may_be)
             || unlisted.any(|it| has_similar_size(&view.devices[*it].disk, &medium.disk));
         kept.extend(is_kept.then_some(*medium));
     }

@@ -232,6 +232,11 @@ impl<'a> View<'a> {
         media.map(|(medium, _)| *medium).collect()
     }
 
+    /// Whether each device of the set is needed for a medium that the agent should see.
+    pub(super) fn fills(&self, found: &Match) -> bool {
+        self.rivals(&found.devices).len() >= found.devices.len()
+    }
+
     /// A volume of the drive's controller for which the BMC names no drives.
     pub(super) fn possible_volume(&self, drive: &ListedMedium) -> Option<&'a ListedMedium> {
         let mut media = self.media.iter().map(|(medium, _)| *medium);

@@ -80,3 +80,26 @@ fn entry_for_a_hidden_drive_is_optional_unless_a_device_may_be_that_drive() {
         assert_eq!(rules.policy.skip[0]["serial"], expected);
     }
 }
+
+#[test]
+fn free_drive_is_not_taken_for_a_protected_volume_of_its_size() {
+    for serial in ["FREE", ""] {
+        let mut survey = with(seen(99), |it| serial.clone_into(&mut it.listed[4].disk.serial));
+        for rules in [by_name(&["data"]), protecting("serial", "LUN1")] {
+            assert_eq!(kept(&survey, &rules), "data");
+        }
+        // A deleted volume's device is still in the survey.
+        survey.disks.push(data("sdc", 99, "LUN2"));
+        assert_eq!(kept(&survey, &by_name(&["data"])), "data");
+        // Now the drive may be the protected device, passed through under another id.
+        assert_eq!(kept(&survey, &protecting("serial", "LUN2")), "data FREE");
+    }
+}
+
+#[test]
+fn model_that_only_drives_have_protects_their_volume() {
+    let survey = with(seen(20), |it| it.listed[3].disk.model = "ST8000".to_owned());
+    let rules = protecting("model", "ST8000");
+    assert_eq!(kept(&survey, &rules), "data");
+    assert_eq!(outcome(cleaning(&survey, &rules)), "erased, protected");
+}
