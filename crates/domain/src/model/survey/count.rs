@@ -6,7 +6,7 @@
 
 use super::identity::{missing, serial};
 use super::view::listed_among;
-use super::{Bus, DiskRules, ListedMedium, MediumKind, Source, Survey};
+use super::{Bus, DiskRules, ListedMedium, MediumKind, Source, Survey, SurveyedDisk};
 use crate::model::node::Disk;
 use crate::model::{Problem, Reason};
 
@@ -73,6 +73,13 @@ impl Survey {
             !earlier.listed.is_empty() && known.all(|it| it.disk.name != drive.disk.name)
         };
         self.view().hidden().filter(|it| it.kind == MediumKind::Drive).filter(is_new).count()
+    }
+
+    /// Whether no device has taken the position of this disk, which the count included.
+    fn is_bay_empty(&self, gone: &Disk) -> bool {
+        !gone.by_path.is_empty()
+            && SurveyedDisk::unexamined(gone.clone()).is_fixed()
+            && self.disks.iter().all(|it| it.disk.by_path != gone.by_path)
     }
 
     fn is_in_volume(&self, drive: &ListedMedium) -> bool {
@@ -187,7 +194,12 @@ impl Shortfall {
         }
         let count = match policy.expected_disks {
             Some(expected) => (expected as usize).saturating_sub(survey.present().len()),
-            None => survey.missing_count.min(missing.iter().filter(|it| !policy.skips(it)).count()),
+            None => {
+                let (protected, others): (Vec<_>, Vec<_>) =
+                    missing.iter().partition(|it| policy.skips(it));
+                let empty_bays = protected.into_iter().filter(|it| survey.is_bay_empty(it)).count();
+                survey.missing_count.saturating_sub(empty_bays).min(others.len())
+            }
         };
         let view = survey.view();
         // A device that the BMC does not list may be that medium, under another description.
@@ -207,6 +219,18 @@ impl Shortfall {
     /// The failure of a cleaning that has erased the disks of the survey.
     pub(super) fn problem(&self, survey: &Survey, missing: &[Disk]) -> Option<Problem> {
         let found = survey.present().len();
+        let has_drives = survey.view().hidden().any(|it| it.kind == MediumKind::Drive);
+        if self.count > 0
+            && found == 0
+            && missing.is_empty()
+            && self.unseen.is_empty()
+            && has_drives
+        {
+            let message = "cleaning found no disk, and the BMC lists drives that are in no volume. \
+                 Set target_raid_config and run the step create_configuration, or pass the drives \
+                 through";
+            return Some(Problem::new(Reason::DisksMissing, message));
+        }
         let mut findings = Vec::new();
         let mut remedy = format!(
             "If the machine is diskless or a disk was removed, inspect the node with the agent, or \

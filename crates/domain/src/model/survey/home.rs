@@ -116,7 +116,7 @@ impl Home {
         let failed: Vec<_> = view.failed().map(|it| it.disk.clone()).collect();
         let found = match bootable[..] {
             [] if shortfall.total() > 0 || !failed.is_empty() => return None,
-            [] => only(preferred(survey, named)).filter(|it| !disks[*it].has_file_systems())?,
+            [] => only(preferred(survey, named)).filter(|it| !disks[*it].has_structure())?,
             [one] => one,
             _ => only(bootable.iter().copied().filter(|it| named.contains(it)))?,
         };

@@ -327,6 +327,11 @@ impl SurveyedDisk {
         self.contents.as_ref().is_some_and(|it| !it.signatures.is_empty() || !it.arrays.is_empty())
     }
 
+    /// Whether a partition table or a signature shows that it is in use.
+    fn has_structure(&self) -> bool {
+        self.has_file_systems() || self.contents.iter().any(|it| !it.partition_table.is_empty())
+    }
+
     fn is_installer(&self) -> bool {
         self.bus.rank() > 0
             && self.contents.iter().flat_map(|it| &it.signatures).any(|it| it == "ISO 9660")

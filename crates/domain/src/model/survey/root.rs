@@ -6,9 +6,9 @@
 //! 4. A blank disk that matches: the root volume, or else the first in Ironic's order. With
 //!    unchanged hints, the machine must be complete, because the system's disk may only be loose.
 //!
-//! On a machine without a system's disk, the disk of the last rule need not be blank. A software
-//! array with `is_root_volume: true` comes first there. One with `false` needs hints that select
-//! it, and no other disk.
+//! On a complete machine without a system's disk, the disk of the last rule need not be blank. A
+//! software array with `is_root_volume: true` comes first there. One with `false` needs hints that
+//! select it, and no other disk.
 
 use super::identity::{has_other_ids, has_similar_size, missing, stable_hints};
 use super::plan::DiskFlags;
@@ -144,8 +144,7 @@ pub(super) fn choose(
     let home = request.home.as_ref().filter(|it| {
         survey.source == Source::Agent || it.place != Place::Unknown(Writer::External)
     });
-    let shortfall = home.map(|_| Shortfall::of(survey, &request.missing, rules));
-    let shortfall = shortfall.unwrap_or_default();
+    let shortfall = Shortfall::of(survey, &request.missing, rules);
     let found = home.and_then(|it| it.find(survey, &request.missing, &shortfall));
     let found = found.filter(|it| !survey.is_member(&survey.disks[*it].disk));
     let stays = found.filter(|it| request.home_to_keep().is_some() && !flags.is_protected[*it]);
@@ -160,7 +159,7 @@ pub(super) fn choose(
             it => return Err(refusal::changed(&it.disk, it.access.obstacle().unwrap_or_default())),
         },
         (None, None, Some(home)) => choice?.instead_of(home, found, &shortfall)?,
-        (None, None, None) => choice?.without_home()?,
+        (None, None, None) => choice?.without_home(&shortfall)?,
     };
     let is_harmless = found == Some(index) || (home.is_some() && survey.disks[index].is_blank());
     Ok(Root { index, is_harmless })
@@ -304,9 +303,12 @@ impl<'a> Choice<'a> {
             true => disks[*it].disk.size_bytes < disks[*other].disk.size_bytes,
             false => alike.contains(it),
         };
-        let is_outranked = |other: &usize| {
-            is_lost && candidates.iter().any(|it| disks[*it].is_bootable() && is_better(it, other))
+        // A disk in the lost one's bay is its replacement, whatever it holds.
+        let wins = |it: &usize, other: &usize| {
+            (disks[*it].is_bootable() && is_better(it, other))
+                || (alike.contains(it) && home.disk().is_some_and(|own| is_in_place(*it, own)))
         };
+        let is_outranked = |other: &usize| is_lost && candidates.iter().any(|it| wins(it, other));
         candidates.iter().copied().filter(|it| is_free(it) && !is_outranked(it)).collect()
     }
 
@@ -338,7 +340,18 @@ impl<'a> Choice<'a> {
         is_named.then_some(only)
     }
 
-    fn without_home(&self) -> Result<usize, Problem> {
+    /// An incomplete machine may lack the disk that was meant, so only an id selects one with data.
+    fn without_home(&self, shortfall: &Shortfall) -> Result<usize, Problem> {
+        let index = self.by_default()?;
+        let disk = &self.survey.disks[index];
+        let has_data = disk.contents.is_some() && !self.is_blank(index) && !disk.is_bootable();
+        if has_data && shortfall.total() > 0 && !self.selector.0.identify_one_disk() {
+            return Err(refusal::data_beside_missing_disk(self.survey, index));
+        }
+        Ok(index)
+    }
+
+    fn by_default(&self) -> Result<usize, Problem> {
         let disks = &self.survey.disks;
         let candidates = self.candidates()?;
         let best = self.best(candidates.clone());

@@ -40,6 +40,15 @@ pub(super) fn incomplete(survey: &Survey) -> Problem {
     Problem::new(Reason::AmbiguousRootDevice, message)
 }
 
+pub(super) fn data_beside_missing_disk(survey: &Survey, index: usize) -> Problem {
+    let message = format!(
+        "a disk is missing that may be the one for the system, and nothing was written; reconnect \
+         it, or inspect the node if it was removed. {}",
+        contents(survey, &[index])
+    );
+    Problem::new(Reason::AmbiguousRootDevice, message)
+}
+
 pub(super) fn tie(survey: &Survey, indexes: &[usize]) -> Problem {
     let disks = listed(survey, indexes);
     let message = format!("several disks match, and none is known to be blank: {disks}; {NAME_IT}");
@@ -49,7 +58,7 @@ pub(super) fn tie(survey: &Survey, indexes: &[usize]) -> Problem {
 pub(super) fn unknown_volume(name: &str, survey: &Survey) -> Problem {
     let message = format!(
         "the root volume `{name}` is not recognized among {}, and nothing was written; check it, \
-         create it again, or {NAME_IT}",
+         create it again, forget it with the step delete_configuration, or {NAME_IT}",
         list(&survey.disks)
     );
     Problem::new(Reason::NoRootDevice, message)

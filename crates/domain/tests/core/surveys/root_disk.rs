@@ -357,3 +357,44 @@ fn arrays_keep_their_is_root_volume() {
     let refusal = deploying(&only_data, &DiskRules::default(), hinted(&[])).refusal.unwrap();
     assert!(refusal.message.contains("is_root_volume: false"), "{refusal:?}");
 }
+
+fn in_bay(bay: u8, surveyed: SurveyedDisk) -> SurveyedDisk {
+    with(surveyed, |it| it.disk.by_path = format!("/dev/disk/by-path/pci-0000:00:17.0-ata-{bay}"))
+}
+
+#[test]
+fn first_deployment_on_an_incomplete_machine_spares_data() {
+    let earlier = [system("sda", 8, "ROOT"), data("sdb", 16, "DATA")];
+    let left = [data("sda", 16, "DATA")];
+    for request in [hinted(&[]), hinted(&[("name", "/dev/sda")])] {
+        assert_has(&chosen_after(&earlier, &left, request), &["a disk is missing"]);
+    }
+    assert_eq!(chosen_after(&earlier, &left, hinted(&[("serial", "DATA")])), "sda");
+    assert_eq!(chosen_after(&earlier, &earlier[..1], hinted(&[])), "sda");
+}
+
+#[test]
+fn adopted_system_is_not_on_a_partitioned_disk_that_cannot_boot() {
+    let raw = holding(disk("sda", 16, "DATA"), |it| it.partition_table = "GPT".to_owned());
+    assert_has(&chosen(&[raw], adopted(&[])), &["AMBIGUOUS_ROOT_DEVICE"]);
+}
+
+#[test]
+fn used_spare_does_not_send_the_system_to_a_blank_data_disk() {
+    let earlier = [in_bay(1, system("sda", 8, "ROOT")), in_bay(2, blank("sdb", 64, "DATA"))];
+    let now = [in_bay(1, data("sda", 8, "SPARE")), earlier[1].clone()];
+    assert_has(&chosen_after(&earlier, &now, keeping(&earlier[0], &[])), &["ROOT_DISK_CHANGED"]);
+}
+
+#[test]
+fn empty_bay_of_a_protected_disk_does_not_count_against_a_replaced_root_disk() {
+    let earlier = [in_bay(1, system("sda", 8, "ROOT")), in_bay(2, data("sdb", 16, "OSD"))];
+    let root = |now: SurveyedDisk| {
+        let known = seen_in_turn([survey(earlier.clone()), survey([now])]);
+        let request = with(keeping(&earlier[0], &[]), |it| it.missing = known.missing.clone());
+        deploying(&known.survey, &protecting("serial", "OSD"), request).approved().is_ok()
+    };
+    assert!(root(in_bay(1, blank("sda", 8, "NEW"))));
+    // The protected disk was replaced, and the root disk may be loose.
+    assert!(!root(in_bay(2, blank("sda", 8, "NEW"))));
+}
