@@ -8,7 +8,7 @@ use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{self, CreateRaidTask, DeleteRaidTask, DiskHints, WantedArray};
 
 use super::agent_task::{perform, unexpected};
-use super::context::{Context, node_of};
+use super::context::{Context, node_of, read};
 use super::job::{Failure, Job};
 use super::{boot_agent, read_back};
 
@@ -74,7 +74,21 @@ pub(super) async fn delete(
     job: &Job,
     resume: bool,
 ) -> Result<StepResult, Failure> {
-    now_formed(context, job, resume, Task::DeleteRaid(DeleteRaidTask::default())).await
+    let result =
+        now_formed(context, job, resume, Task::DeleteRaid(DeleteRaidTask::default())).await?;
+    let volumes = read(context, job, |state, node| {
+        let listed = state.survey(node.id).into_iter().flat_map(|it| &it.listed);
+        listed.filter(|it| it.is_volume()).map(|it| it.volume_name.clone()).collect::<Vec<_>>()
+    })?;
+    if !volumes.is_empty() {
+        let note = format!(
+            "removed only software RAID, and kept the controller volumes `{}`; the RAID interface \
+             `redfish` deletes those",
+            volumes.join("`, `")
+        );
+        read_back::note(context, job, note).await?;
+    }
+    Ok(result)
 }
 
 async fn now_formed(

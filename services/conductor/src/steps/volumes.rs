@@ -5,6 +5,7 @@ use bessemer_domain::model::node::{
     ApplyRaid, JsonMap, RaidEntry, RaidKind, RaidVolume, StepResult, Volumes,
 };
 use bessemer_domain::model::progress::Checkpoint;
+use bessemer_domain::model::survey::RootVolume;
 use bessemer_domain::queries::disks;
 use bessemer_hardware::{Volume, WantedVolume};
 use serde_json::json;
@@ -47,6 +48,11 @@ async fn configure(
     let before =
         checkpoint::remember(context, job, "before", async { Ok(describe(&read().await?)) })
             .await?;
+    // The root volume may have been made again by hand, under another WWN.
+    let of_root = context.cluster.replica.look(|state| {
+        let hints = state.root_volume(job.node).map(RootVolume::hints);
+        Vec::from_iter(hints.filter(|it| deletes && !it.is_empty()).map(|it| json!(it).to_string()))
+    });
     let wanted: Vec<_> = requests.iter().map(wanted).collect();
     let keep = Box::pin(protection::for_controller(context, job, &wanted, Vec::new())).await?;
     if !keep.volumes().is_empty() {
@@ -71,8 +77,8 @@ async fn configure(
     let names_one = |volumes: &[String]| {
         current.as_ref().is_some_and(|hints| volumes.contains(&hints.to_string()))
     };
-    let root_device =
-        root_device.or_else(|| (names_one(&before) && !names_one(&described)).then(JsonMap::new));
+    let is_stale = (names_one(&before) || names_one(&of_root)) && !names_one(&described);
+    let root_device = root_device.or_else(|| is_stale.then(JsonMap::new));
     // Recreated volumes without a WWN look as they did before.
     let has_changed = described != before
         || checkpoint::find(context, job, Checkpoint::CHANGES_VOLUMES).is_some()
