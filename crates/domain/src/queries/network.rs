@@ -38,9 +38,14 @@ pub fn check_start(state: &State, node: &Node) -> Result<(), String> {
 /// selected first.
 #[must_use]
 pub fn may_start_agent(state: &State, node: &Node) -> bool {
+    // An attached medium has taken the place of the agent's ISO, and selecting the disk ejects it.
+    let is_replaced = node.management.virtual_media.is_some()
+        && node.management.failure.is_none()
+        && node.spec.boot_interface().is_virtual_media();
     node.spec.separates_tenants()
         && !node.expects_agent()
         && state.parts(node.id).agent.boot.is_some()
+        && !is_replaced
 }
 
 /// Whether the node has a running system whose networks no move has recorded.

@@ -48,7 +48,7 @@ fn fleet(racks: &str) -> World {
 }
 
 /// `options` has `KEY:VALUE` pairs, separated by semicolons.
-fn request(world: &World, count: u64, options: &str) -> CommandBody {
+pub(crate) fn request(world: &World, count: u64, options: &str) -> CommandBody {
     let mut request = GroupRequest::default();
     let id = |number| Uuid::from_u64_pair(world.commands.len() as u64, number).into();
     request.allocations = (0..count).map(id).collect();

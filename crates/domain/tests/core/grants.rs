@@ -174,3 +174,16 @@ fn projects_rebuild_leaves_an_operators_sources_to_the_operator() {
         world.settle();
     }
 }
+
+#[test]
+fn rebuild_of_an_upload_is_refused_at_once_without_a_grant() {
+    let mut world = leased();
+    let mut spec = deployment();
+    spec.image.as_mut().unwrap().source = "file:///bessemer-uploads/1/a.raw".to_owned();
+    world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+    world.settle();
+    let rebuild = order(&world, ProvisionVerb::Rebuild(None));
+    assert!(check(&world, Some("red"), &rebuild).unwrap_err().contains("projects.sources"));
+    grant(&mut world, "sources", "red:file:///bessemer-uploads/1").unwrap();
+    assert_eq!(check(&world, Some("red"), &rebuild), Ok(()));
+}

@@ -4,7 +4,7 @@ use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{DeploymentSpec, FieldChange};
 use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::model::site::SiteCommand;
-use bessemer_domain::queries::access::{View, check_change, check_console};
+use bessemer_domain::queries::access::{View, check_change, check_console, check_instance};
 use bessemer_domain::{CommandBody, FeatureLevel, Outcome};
 
 use crate::handovers::{allocate, with_key};
@@ -270,4 +270,34 @@ fn leftover_project_gets_no_lease_of_an_unrelated_deployment() {
     world.settle();
     assert!(world.node().deployment.is_some());
     assert_eq!(world.node().spec.lessee, "");
+}
+
+#[test]
+fn lease_gets_nothing_that_was_made_for_a_third_project() {
+    for (lessee, gets_it) in [("red", false), ("blue", true)] {
+        let mut world = World::available().upgraded();
+        start_instance(&mut world, "blue");
+        lease(&mut world, lessee);
+        assert_eq!(enters(&world, lessee), gets_it);
+
+        let mut world = World::available().upgraded();
+        world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
+        world.update(info("project_id", "blue")).unwrap();
+        world.update(info("configdrive", "blue's")).unwrap();
+        lease(&mut world, lessee);
+        assert_eq!(world.node().spec.instance_info.contains_key("configdrive"), gets_it);
+    }
+}
+
+#[test]
+fn instance_is_refused_on_a_node_that_is_leased_to_another_project() {
+    let mut world = World::available().upgraded();
+    lease(&mut world, "red");
+    world.update(info("project_id", "blue")).unwrap();
+    assert_eq!(check_instance(&world.state, world.node()), Ok(()));
+    enable_automatic_lessee(&mut world);
+    let error = check_instance(&world.state, world.node()).unwrap_err().to_string();
+    assert!(error.contains("leased to another project"), "{error}");
+    world.update(info("project_id", "red")).unwrap();
+    assert_eq!(check_instance(&world.state, world.node()), Ok(()));
 }

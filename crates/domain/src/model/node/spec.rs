@@ -151,6 +151,11 @@ impl NodeSpec {
             .try_for_each(|(field, before, after)| check_change(field, before, after))
     }
 
+    /// The project that Nova has named for the instance.
+    pub(crate) fn instance_project(&self) -> Option<&str> {
+        self.instance_info.get("project_id")?.as_str()
+    }
+
     /// The interface of a deployment that names none: that of `instance_info`, or else the node's.
     ///
     /// # Errors

@@ -12,8 +12,9 @@ use crate::model::node::{
     ProvisionState,
 };
 use crate::model::order::PRIVATE_PARTS;
+use crate::model::site::settings::AUTOMATIC_LESSEE;
 use crate::model::tenure::Item;
-use crate::model::{FeatureLevel, Rejection};
+use crate::model::{Cause, FeatureLevel, Invalid, Refused, Rejection};
 
 pub(super) const NEEDS_ALL_NODES: &str = "that requires access to all nodes";
 
@@ -54,6 +55,35 @@ pub fn check_change(
         return Err(denied(project, "adopt", node, reason));
     }
     grants::check_order(name, state, node, body)
+}
+
+/// Refuses to deploy the instance of the project that `instance_info` names onto another project's
+/// node or data. Nova has no project itself, so [`check_change`] does not restrict it.
+///
+/// # Errors
+/// The [`Refusal`].
+pub fn check_instance(state: &State, node: &Node) -> Result<(), Refusal> {
+    let project = node.spec.instance_project().filter(|_| state.labels_writes());
+    let Some(project) = project.filter(|_| node.provision.state == ProvisionState::Available)
+    else {
+        return Ok(());
+    };
+    // Only this setting says that lessees have the names of Nova's projects.
+    let is_comparable = state.site().setting(AUTOMATIC_LESSEE) == Some(true);
+    if is_comparable && !["", project].contains(&node.spec.lessee.as_str()) {
+        let reason = "is leased to another project than instance_info.project_id; use another \
+                      node, or end the lease";
+        return Err(Invalid::new("node", &node.label(), reason).into());
+    }
+    if state.is_uncleaned_for(node, project) {
+        let reason = state.uncleaned_reason(node);
+        return Err(Refusal::Rejected(Refused::of_node(
+            &node.label(),
+            Cause::NodeNotCleaned,
+            reason,
+        )));
+    }
+    Ok(())
 }
 
 pub(super) fn seen_node<'a>(
@@ -101,6 +131,15 @@ fn check_relation(
                 return Ok(());
             }
             check_cleaned(project, state, node)
+        }
+        // An inspection would accept the loss of a disk that can return with its data.
+        CommandBody::Provision { verb: ProvisionVerb::Inspect, .. }
+            if state.survey(node.id).is_some_and(|it| it.missing_count > 0)
+                && !View::new(project, state, node).admits(&Item::Disks) =>
+        {
+            let reason = "a disk with an earlier tenant's data is missing; ask an operator to \
+                          reconnect it, or to inspect the node";
+            Err(denied(project, "inspect", node, reason))
         }
         CommandBody::SetPower { target: PowerTarget::Nmi, .. } => as_user("send an NMI to"),
         CommandBody::SetPower { boot_device: Some(_), .. } => as_user("set the boot device of"),

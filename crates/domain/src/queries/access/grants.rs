@@ -11,7 +11,10 @@ use crate::model::ids::PlanId;
 use crate::model::node::{DeploymentSpec, Node, NodeSpec, Plan, Step};
 use crate::model::order::Terms;
 use crate::model::site::grants::DEPLOY_RAMDISK;
-use crate::model::site::settings::{Key, PROJECT_INTERFACES, PROJECT_STEPS};
+use crate::model::site::settings::{Key, PROJECT_INTERFACES, PROJECT_SOURCES, PROJECT_STEPS};
+
+/// The sources that only the site can read.
+const PRIVATE_SOURCES: [&str; 2] = ["file:///bessemer-uploads/", "s3://"];
 
 /// A project's request for a node.
 struct Request<'a> {
@@ -51,6 +54,22 @@ impl Request<'_> {
         }
         let name = step.asked().map_or_else(|| step.to_string(), |it| it.step.clone());
         self.require(PROJECT_STEPS, &name, &format!("run the step `{name}` on"), risk)
+    }
+
+    /// The image cache matches the prefixes, but only once the node has left `active`. A project
+    /// without any is sure to be refused there.
+    fn check_rebuild(&self, spec: &DeploymentSpec) -> Result<(), Refusal> {
+        let Self { state, project, node } = *self;
+        let source = spec.image.as_ref().map_or("", |it| &it.source);
+        let is_private = PRIVATE_SOURCES.iter().any(|it| source.starts_with(it));
+        if is_private && state.site().granted_sources(project).is_empty() {
+            let reason = format!(
+                "its image is an upload or an S3 object; name another image, or have an admin add \
+                 `{project}:PREFIX` to the site setting {PROJECT_SOURCES}"
+            );
+            return Err(denied(Some(project), "rebuild", node, &reason));
+        }
+        self.check_deployment(spec)
     }
 
     fn check_deployment(&self, spec: &DeploymentSpec) -> Result<(), Refusal> {
@@ -99,10 +118,10 @@ pub(super) fn check_order(
         ProvisionVerb::Deploy(spec) | ProvisionVerb::Adopt(spec) => request.check_deployment(spec),
         ProvisionVerb::Rebuild(Some(spec)) => {
             let terms = body.terms().unwrap_or(&no_terms);
-            request.check_deployment(&state.inherit(node, None, terms, (**spec).clone())?)
+            request.check_rebuild(&state.inherit(node, None, terms, (**spec).clone())?)
         }
         ProvisionVerb::Rebuild(None) => {
-            state.repeated_request(node).map_or(Ok(()), |spec| request.check_deployment(&spec))
+            state.repeated_request(node).map_or(Ok(()), |spec| request.check_rebuild(&spec))
         }
         ProvisionVerb::Clean(steps) => {
             steps.iter().try_for_each(|step| request.check_step(&step.on(node)))

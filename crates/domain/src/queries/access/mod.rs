@@ -7,7 +7,7 @@ mod grants;
 mod hardware;
 mod view;
 
-pub use self::changes::check_change;
+pub use self::changes::{check_change, check_instance};
 pub use self::grants::check_granted;
 pub use self::hardware::{check_enrollment, check_port_change};
 pub use self::view::View;

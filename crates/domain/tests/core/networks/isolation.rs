@@ -391,3 +391,14 @@ fn new_owner_cannot_choose_what_an_earlier_system_boots() {
     let error = check_change(Some("blue"), &world.state, node, &body).unwrap_err().to_string();
     assert!(error.contains("earlier tenant's system"), "{error}");
 }
+
+#[test]
+fn attached_medium_is_not_ejected_in_place_of_the_agents_iso() {
+    let mut world = available();
+    world.register_for("c1", 1, &["fake", "redfish"]);
+    world.update(FieldChange::Driver("redfish".to_owned())).unwrap();
+    set_medium(&mut world, Some("http://images.example/installer.iso"));
+    assert!(!may_start_agent(&world.state, world.node()));
+    set_medium(&mut world, None);
+    assert!(may_start_agent(&world.state, world.node()));
+}

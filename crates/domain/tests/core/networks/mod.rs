@@ -403,3 +403,21 @@ fn observed_node_has_its_ports_moved_only_after_the_takeover() {
     assert_eq!(moves(&mut world, adopt_and_edit), []);
     assert_eq!(moves(&mut world, |world| observe(world, false)), [Network::Tenant]);
 }
+
+#[test]
+fn site_does_not_put_another_projects_instance_on_the_last_lessees_vlan() {
+    for (project, is_refused) in [(Some("blue"), true), (Some("red"), false), (None, false)] {
+        let mut world = active();
+        run(&mut world, ProvisionVerb::Undeploy);
+        lease(&mut world, "");
+        world
+            .update(FieldChange::InstanceInfoKey("project_id".into(), project.map(Into::into)))
+            .unwrap();
+        run_deploy(&mut world);
+        assert_eq!(
+            world.node().provision.state != ProvisionState::Active,
+            is_refused,
+            "{project:?}"
+        );
+    }
+}

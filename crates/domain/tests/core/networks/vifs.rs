@@ -69,3 +69,16 @@ fn observed_system_keeps_its_vifs() {
     assert!(refusal.unwrap_err().to_string().contains("observe_only"));
     assert_eq!(applied(&world), "tenant: 52:54:00:00:00:02: VIF a");
 }
+
+#[test]
+fn vif_ends_with_an_expired_allocation() {
+    let mut world = site();
+    add_node(&mut world, 2, "neutron", Some("p2"));
+    run(&mut world, ProvisionVerb::Provide);
+    world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
+    world.expect(crate::allocation_groups::request(&world, 1, "ttl:1"));
+    attach(&mut world, "a").unwrap();
+    let allocations = world.node().allocation.into_iter().collect();
+    world.expect(CommandBody::ExpireAllocations { allocations });
+    assert_eq!((world.node().allocation, attachment(&world).vifs.len()), (None, 0));
+}

@@ -1,12 +1,15 @@
 //! Reports what a change of owner or lessee removes from a node, and what it leaves closed.
 
 use bessemer_domain::State;
-use bessemer_domain::model::node::{FieldChange, Node, NodeSpec, ProvisionState};
+use bessemer_domain::model::node::{DiskPolicy, FieldChange, Node, NodeSpec, ProvisionState};
 
 use crate::operations::project::View;
 
 /// The names of a node's items that can end with a tenure.
-pub(super) struct Holdings(Vec<String>);
+pub(super) struct Holdings {
+    names: Vec<String>,
+    owner: String,
+}
 
 impl Holdings {
     /// The items that the caller sees, and that the changes alone would leave.
@@ -35,7 +38,7 @@ impl Holdings {
             None => format!("allocation {}", state.allocation_label(id)),
         }));
         names.extend(node.management.keeps_medium().then(|| "the virtual medium".to_owned()));
-        Self(names)
+        Self { names, owner: node.spec.owner.clone() }
     }
 
     /// The warnings for the node after the change.
@@ -45,12 +48,12 @@ impl Holdings {
         state: &State,
         node: &Node,
     ) -> Vec<String> {
-        let kept = Self::of(project, state, node, &[]).0;
-        self.0.retain(|it| !kept.contains(it));
-        let removed = (!self.0.is_empty()).then(|| {
+        let kept = Self::of(project, state, node, &[]).names;
+        self.names.retain(|it| !kept.contains(it));
+        let removed = (!self.names.is_empty()).then(|| {
             format!(
                 "the change of owner or lessee has removed {}; set again what the next project needs",
-                self.0.join(", ")
+                self.names.join(", ")
             )
         });
         let tenant = node.spec.tenant();
@@ -63,6 +66,14 @@ impl Holdings {
                  or repeat the change with `bessemer node set --keep-system` to give it to {tenant}"
             )
         });
-        removed.into_iter().chain(closed).chain(state.tenure_warnings(node)).collect()
+        let is_protected = DiskPolicy::of(&node.spec).is_ok_and(|it| it.protects_disks());
+        let has_new_owner = !["", &node.spec.owner].contains(&self.owner.as_str());
+        let uncleaned = (is_protected && has_new_owner && project.is_none()).then(|| {
+            "properties.skip_block_devices has kept disks from cleaning, so they may hold the \
+             previous owner's data; unless it goes with the node, unset that and clean the node"
+                .to_owned()
+        });
+        let own = [removed, closed, uncleaned].into_iter().flatten();
+        own.chain(state.tenure_warnings(node)).collect()
     }
 }

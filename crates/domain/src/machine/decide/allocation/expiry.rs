@@ -46,8 +46,7 @@ pub(crate) fn expire(
         if let Some(node) = state.node_to_free(*id, now) {
             events.push((Subject::Allocation(*id), Event::AllocationExpired {}));
             events.extend(released(node));
-            events
-                .extend(without_request(state, node).map(|event| (Subject::Node(node.id), event)));
+            events.extend(without_request(state, node));
         }
     }
     events
@@ -55,12 +54,15 @@ pub(crate) fn expire(
 
 /// Removes what the holder has prepared for a deployment, which would otherwise become part of the
 /// next holder's. If the holder has leased the node out since, the request is the lessee's.
-pub(super) fn without_request(state: &State, node: &Node) -> Option<Event> {
-    let holder = state.allocation(node.allocation?)?.spec.owner.as_str();
-    if !holder.is_empty() && !["", holder].contains(&node.spec.lessee.as_str()) {
-        return None;
+pub(super) fn without_request(state: &State, node: &Node) -> Vec<(Subject, Event)> {
+    let holder = node.allocation.and_then(|id| state.allocation(id)).map(|it| &*it.spec.owner);
+    if !holder.is_some_and(|it| it.is_empty() || ["", it].contains(&node.spec.lessee.as_str())) {
+        return Vec::new();
     }
-    request::without_request(node)
+    let vifs = state.attachment(node.id).vifs.iter().filter(|_| state.labels_writes());
+    let detached = vifs.map(|it| Event::VifDetached { id: it.id.clone() });
+    let events = request::without_request(node).into_iter().chain(detached);
+    events.map(|event| (Subject::Node(node.id), event)).collect()
 }
 
 /// Cancels the expiry for each node that `events` have given a deployment, by whichever order.

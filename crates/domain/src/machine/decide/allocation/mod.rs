@@ -171,9 +171,7 @@ pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
     }
     let mut events = released(node);
     if state.membership(id).is_some() && node.deployment.is_none() {
-        events.extend(
-            expiry::without_request(state, node).map(|event| (Subject::Node(node.id), event)),
-        );
+        events.extend(expiry::without_request(state, node));
     }
     Ok(events)
 }

@@ -12,11 +12,6 @@ use crate::model::tenure::{Item, Tenure};
 /// The longest name of a lessee, as in Ironic.
 const NAME_BYTES_MAX: usize = 255;
 
-/// The project that Nova has named for the instance.
-pub(super) fn project_of(spec: &NodeSpec) -> Option<&str> {
-    spec.instance_info.get("project_id")?.as_str()
-}
-
 fn is_deploy(body: &CommandBody) -> bool {
     matches!(body.order(), CommandBody::Provision { verb: ProvisionVerb::Deploy(_), .. })
 }
@@ -58,7 +53,7 @@ pub(super) fn start_lease(state: &State, node: &Node, effects: &Effects) -> Even
         && effects.deploys_instance
         && node.spec.lessee.is_empty()
         && state.site().setting(AUTOMATIC_LESSEE) == Some(true);
-    let project = project_of(&node.spec);
+    let project = node.spec.instance_project();
     let is_valid = |name: &&str| (1..=NAME_BYTES_MAX).contains(&name.len());
     let Some(project) = project.filter(|_| applies).filter(is_valid) else { return Vec::new() };
     let spec = NodeSpec { lessee: project.to_owned(), ..NodeSpec::clone(&node.spec) };

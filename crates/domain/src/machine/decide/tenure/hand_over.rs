@@ -7,6 +7,8 @@
 //! | a lease of a node that had none | the owner's system and networks, or what was prepared |
 //! | any other | nothing |
 //! | an explicit hand-over | all that the replaced owner or lessee had |
+//!
+//! A lease gets nothing if the node's allocation or instance names a third project.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,7 +60,11 @@ pub(super) fn implied(state: &State, node: &Node, spec: &NodeSpec) -> Option<Eve
     let keeps_owner = [&Party::Site, &new.owner].contains(&&old.owner);
     let is_leased_out = keeps_owner && node.spec.lessee.is_empty() && !spec.lessee.is_empty();
     let is_known = state.label(node, &Item::Disks).iter().all(|it| it.tenant != Party::Unknown);
-    let gives_system = is_leased_out && is_known && systems.iter().any(|it| it.has_tenant_of(&old));
+    let is_for_third = state.customer_of(node).is_some_and(|it| new.is_lease() && !new.admits(it));
+    let gives_system = is_leased_out
+        && is_known
+        && !is_for_third
+        && systems.iter().any(|it| it.has_tenant_of(&old));
     let is_free = state.deployments(node).next().is_none();
     event(transfers(state, node, |item, from| {
         let is_prepared = is_free && item.can_be_prepared() && *from == old.prepared();
@@ -69,7 +75,7 @@ pub(super) fn implied(state: &State, node: &Node, spec: &NodeSpec) -> Option<Eve
             (stays && from.owner == old.owner).then(|| new.of_owner())
         } else if (from.has_tenant_of(&old)
             && (old.tenant == new.tenant || (gives_system && item.is_of_system() && !is_ended)))
-            || (is_prepared && keeps_owner && new.is_lease())
+            || (is_prepared && keeps_owner && new.is_lease() && !is_for_third)
         {
             Some(new.clone())
         } else if old.owner != Party::Site || *from != Tenure::SITE {

@@ -50,7 +50,7 @@ impl Effects {
             let effects = all.entry(*id).or_default();
             if let Event::NodeUpdated { spec, .. } = event {
                 effects.changes_projects |= Tenure::of(spec) != Tenure::of(&node.spec);
-                let [old, new] = [&node.spec, spec].map(|it| automatic::project_of(it));
+                let [old, new] = [&node.spec, spec].map(|it| it.instance_project());
                 effects.replaces_instance |=
                     old.zip(new).is_some_and(|it| it.0 != it.1 && it.1 != spec.lessee);
             } else if let Event::ProvisionStateChanged { trigger, to, .. } = event {

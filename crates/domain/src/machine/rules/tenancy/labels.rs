@@ -155,11 +155,17 @@ impl TenancyRecord for Tenures {
 
     /// The tenant reads the message, so it does not name the VLAN.
     fn check_switchports(&self, state: &State, node: &Node) -> Result<(), Problem> {
-        let applies = node.spec.network_backend() == Some(Backend::SwitchService)
-            && Party::named(state.user_of(node)) != Party::Site;
+        let applies = node.spec.network_backend() == Some(Backend::SwitchService);
+        // The site may use any tenant's VLAN, but not on behalf of another project.
+        let is_foreign = |item: Item| match Party::named(state.user_of(node)) {
+            Party::Site => state.customer_of(node).is_some_and(|customer| {
+                self.label(&item).iter().any(|it| it.tenant != Party::Site && !it.admits(customer))
+            }),
+            _ => self.is_foreign(state, node, &item),
+        };
         for port in state.ports().of(node.id).filter(|_| applies) {
             if let Ok(Some(setting)) = Switchport::of(&port.spec)
-                && self.is_foreign(state, node, &Item::Switchport(port.id))
+                && is_foreign(Item::Switchport(port.id))
                 && !shared_vlans(state).is_superset(&setting.vlans().collect())
             {
                 let message = format!(

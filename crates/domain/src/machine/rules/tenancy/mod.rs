@@ -175,6 +175,13 @@ impl State {
             && !self.label(node, &Item::Allocation).belongs_to(&Tenure::of(&node.spec))
     }
 
+    /// The project for which an operator or a scheduler uses the node: the holder of its
+    /// allocation, or the one that Nova has named. It need not be the node's tenant.
+    pub(crate) fn customer_of<'a>(&'a self, node: &'a Node) -> Option<&'a str> {
+        let holder = node.allocation.and_then(|id| self.allocation(id)).map(|it| &*it.spec.owner);
+        holder.into_iter().chain(node.spec.instance_project()).find(|it| !it.is_empty())
+    }
+
     /// The project whose system the node runs or is to run.
     pub(crate) fn user_of<'a>(&'a self, node: &'a Node) -> &'a str {
         let previous = self.storage(node.id).previous_deployment();
