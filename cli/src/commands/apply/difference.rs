@@ -32,6 +32,11 @@ pub(super) enum Conflict {
          --reinstall overwrites it"
     )]
     UnknownImage,
+    #[error(
+        "has the system of its manifest, whose disk was missing; if that is back, `bessemer node \
+         adopt` keeps the system, and if it was replaced, --reinstall deploys again"
+    )]
+    MissingSystemDisk,
     #[error("is `{other}`, which an operator must resolve{last}{error}")]
     State { other: String, last: &'static str, error: String },
 }
@@ -235,6 +240,10 @@ fn way(
             };
             if is_kept && state != "active" && status.can_revert {
                 return Ok(vec![Step::Revert]);
+            }
+            let may_be_intact = is_kept && state != "active" && status.system.is_some();
+            if may_be_intact && machine.deployment.is_some() && !machine.reinstalls {
+                return Err(Conflict::MissingSystemDisk);
             }
             let rebuild = machine.deployment.as_ref().filter(|_| state != "active" || !is_kept);
             let mut steps: Vec<_> =
@@ -536,5 +545,17 @@ mod tests {
         let steps = |verdict| steps(&machine(), Some(&node), &machine().ports, &verdict).unwrap();
         assert_eq!(steps(Verdict::Replaced)[0], Step::Revert);
         assert_eq!(steps(Verdict::Matches), [Step::Revert]);
+    }
+
+    #[test]
+    fn keeps_matching_system_whose_disk_was_missing() {
+        let mut node = node("deploy failed", "");
+        node.status.as_mut().unwrap().system = Some(Default::default());
+        let mut machine = machine();
+        let steps_of = |it: &Machine, verdict| steps(it, Some(&node), &it.ports, &verdict);
+        assert_eq!(steps_of(&machine, Verdict::Matches), Err(Conflict::MissingSystemDisk));
+        assert!(matches!(steps_of(&machine, Verdict::Replaced).unwrap()[0], Step::Rebuild(_)));
+        machine.reinstalls = true;
+        assert!(matches!(steps_of(&machine, Verdict::Matches).unwrap()[0], Step::Rebuild(_)));
     }
 }

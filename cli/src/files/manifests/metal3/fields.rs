@@ -113,8 +113,8 @@ pub(super) const FIELDS: &[Field] = &[
     used("raid", "`target_raid_config`, which a cleaning builds while the host is free"),
     used(
         "rootDeviceHints",
-        "the root device hints. Absent: the node keeps its `properties.root_device`; without that, \
-         the smallest disk and not `/dev/sda`",
+        "the root device hints. Absent: the first volume of `raid`, as in Metal3, or else the \
+         node's `properties.root_device`; without that, the smallest disk and not `/dev/sda`",
     ),
     ignored("taints", "Metal3 ignores it too"),
     used("userData", "the config drive"),

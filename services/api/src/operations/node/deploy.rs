@@ -6,6 +6,7 @@ use bessemer_domain::machine::rules::tenancy::Derivation;
 use bessemer_domain::model::node::{DeploymentSpec, Node, ProvisionState};
 use bessemer_domain::model::order::{Content, Part, Terms};
 use bessemer_domain::model::site::settings::AUTOMATIC_LESSEE;
+use bessemer_domain::queries::access::check_instance;
 use bessemer_domain::queries::disks::{Destination, check_installer_disk};
 use bessemer_domain::queries::preview::preview;
 use bessemer_domain::queries::warnings::of_installer_disk;
@@ -59,21 +60,34 @@ impl Api {
         let target = Target::find(requester, &state, &request.node);
         let body = async {
             let node = target.clone()?.node;
-            let checked =
-                self.check_request(requester, &state, Purpose::Adopt(node), given).await?;
             let mut terms = Terms::default();
-            terms.content = checked.content;
-            let body = command(
-                &state,
-                Intent::Adopt,
-                node,
-                expected(request.version),
-                Some(checked.spec),
-            )?;
+            let intact = self.intact_system(&state, node).filter(|_| given == Default::default());
+            let spec;
+            (spec, terms.content) = match intact {
+                Some(system) => system,
+                None => {
+                    let checked =
+                        self.check_request(requester, &state, Purpose::Adopt(node), given).await?;
+                    (checked.spec, checked.content)
+                }
+            };
+            let body = command(&state, Intent::Adopt, node, expected(request.version), Some(spec))?;
             Ok(body.with_terms(terms, state.feature_level()))
         };
         let body = Box::pin(body).await;
         self.commit_order(requester, caller, request.node, target.ok(), body).await
+    }
+
+    /// The system that a failed order has left intact, which an empty adoption describes again.
+    /// That of an earlier tenant must not pass to the current one.
+    fn intact_system(&self, state: &State, node: &Node) -> Option<(DeploymentSpec, Content)> {
+        if !state.has_failed_before_writing(node) || state.has_changed_hands(node) {
+            return None;
+        }
+        let state = &self.with_open_drives(state, node.id);
+        let node = state.node(node.id)?;
+        let deployment = state.system(node)?.deployment;
+        Some((deployment.asked(), state.content_of_deployment(node, deployment)))
     }
 
     pub(crate) async fn deploy_node(
@@ -129,6 +143,12 @@ impl Api {
         if std::mem::take(&mut terms.node_network_data) {
             let view = project::View::new(target.requester.who.project(), state, node);
             network_data::add(state, &view.node_with_settings(), &mut request.deployment)?;
+        }
+        if intent == Intent::Deploy
+            && target.requester.expects_ironic
+            && target.requester.who.project().is_none()
+        {
+            check_instance(state, node)?;
         }
         let leases_instances = state.site().setting(AUTOMATIC_LESSEE) == Some(true);
         if leases_instances && intent == Intent::Deploy && !target.requester.expects_ironic {
