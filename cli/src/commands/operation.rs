@@ -12,7 +12,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::{Column, View, quantity};
 use crate::session::Session;
 
-const OPERATIONS: View<Operation> = View {
+pub(crate) const OPERATIONS: View<Operation> = View {
     columns: &[
         Column { title: "OPERATION", wide: false, cell: |it, _| it.id.clone() },
         Column { title: "NODE", wide: false, cell: |it, _| node_label(it).to_owned() },
@@ -111,7 +111,7 @@ impl OperationCommand {
     }
 }
 
-async fn list(
+pub(crate) async fn list(
     session: &Session,
     filter: OperationFilter,
     limit: usize,

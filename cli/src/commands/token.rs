@@ -141,14 +141,7 @@ impl Issue {
                 .map(Into::into),
         });
         // Version 0.1.0 never needed a cluster for this, so the line is printed in any case.
-        let is_recorded = !offline
-            && record(session, token).await.unwrap_or_else(|failure| {
-                eprintln!(
-                    "warning: the cluster has not confirmed the token: {}",
-                    failure.message()
-                );
-                false
-            });
+        let is_recorded = !offline && record(session, token).await?;
         if is_recorded {
             eprintln!("{live_note}");
         }
@@ -167,14 +160,26 @@ impl Issue {
     }
 }
 
-/// Returns false if no cluster with TLS is selected.
+/// Returns false if no cluster with TLS has confirmed the token. Fails only if the caller may not
+/// issue it, since such a caller cannot add its line to the members' files either.
 async fn record(
     session: Result<Session, Failure>,
     token: v1::AccessToken,
 ) -> Result<bool, Failure> {
-    let session = session?;
-    if session.is_secure {
-        session.client.issue_token(message!(v1::IssueTokenRequest { token: Some(token) })).await?;
-    }
-    Ok(session.is_secure)
+    let request = message!(v1::IssueTokenRequest { token: Some(token) });
+    let failure = match session {
+        Ok(session) if !session.is_secure => return Ok(false),
+        Ok(session) => match session.client.issue_token(request).await {
+            Ok(_) => return Ok(true),
+            Err(error) if error.reason() == Some("PERMISSION_DENIED") => {
+                return Err(
+                    Failure::from(error).hint("--offline only prints a line for token_file")
+                );
+            }
+            Err(error) => error.into(),
+        },
+        Err(failure) => failure,
+    };
+    eprintln!("warning: the cluster has not confirmed the token: {}", failure.message());
+    Ok(false)
 }

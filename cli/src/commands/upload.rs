@@ -37,10 +37,12 @@ pub(crate) async fn if_needed(
     };
     let uploaded = Box::pin(session.client.upload_if_needed(path, image.clone(), show)).await;
     *image = uploaded.map_err(|error| match error {
-        UploadError::Call(error) if error.reason() == Some("PERMISSION_DENIED") => Failure::from(
-            error,
-        )
-        .hint("this caller cannot upload; give a URL or, without a project, an image's name"),
+        UploadError::Call(error) if error.reason() == Some("PERMISSION_DENIED") => {
+            Failure::refused(format!(
+                "cannot upload {argument}: that needs the role operator without a project"
+            ))
+            .hint("give a URL or, without a project, an image's name")
+        }
         UploadError::Call(error) => error.into(),
         error => Failure::refused(format!("cannot read {argument}: {error}")),
     })?;

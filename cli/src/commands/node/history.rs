@@ -1,11 +1,13 @@
 //! `node history`: a node's operations and steps, or all of its events.
 
 use bessemer_client::Client;
-use bessemer_proto::v1::{Event, EventFilter, ListEventsRequest};
+use bessemer_proto::message;
+use bessemer_proto::v1::{Event, EventFilter, ListEventsRequest, OperationFilter};
 use serde_json::Value;
 
 use super::operations::operations;
 use crate::commands::event::{Printed, Record, describe};
+use crate::commands::operation;
 use crate::failure::Failure;
 use crate::output::{Table, print, quantity};
 use crate::session::Session;
@@ -29,9 +31,21 @@ impl History {
         if session.format.is_data() {
             return session.format.data(&events.iter().map(Printed::new).collect::<Vec<_>>());
         }
+        // A lessee reads its operations, but not their events.
+        if !self.events && !has_operations(&events) {
+            let filter = message!(OperationFilter { node: self.node });
+            let own = operation::list(session, filter, usize::MAX).await.unwrap_or_default();
+            if !own.is_empty() {
+                return session.format.list(&own, &operation::OPERATIONS);
+            }
+        }
         let table = if self.events { timeline(&events) } else { operations(&events) };
         print(&table.render())
     }
+}
+
+fn has_operations(events: &[Event]) -> bool {
+    events.iter().any(|it| ["node.operation_started", "node.plan_started"].contains(&&*it.r#type))
 }
 
 /// All events of a node, in order.
