@@ -96,6 +96,16 @@ pub fn examine(image: &(impl ReadAt + ?Sized)) -> io::Result<Boot> {
         };
         return Ok(Boot { bios, uefi: is_efi_iso, summary, ..Boot::default() });
     };
+    let partition_table = layout.table.to_owned();
+    let end_bytes = layout.partitions.iter().map(|it| it.extent.end_bytes()).max();
+    // The table of a hybrid ISO can include padding that the file lacks.
+    if let Some(end_bytes) = end_bytes.filter(|it| *it > image.source_bytes() && !is_iso) {
+        let summary = format!(
+            "a truncated disk: it has {} bytes, and its partitions need {end_bytes}",
+            image.source_bytes()
+        );
+        return Ok(Boot { partition_table, summary, ..Boot::default() });
+    }
     let bios = has_signature
         && has_boot_code(&start)
         && (!start.starts_with(&PARTED_BOOT_CODE)
@@ -109,7 +119,7 @@ pub fn examine(image: &(impl ReadAt + ?Sized)) -> io::Result<Boot> {
         if bios { "" } else { "no " },
     );
     Ok(Boot {
-        partition_table: layout.table.to_owned(),
+        partition_table,
         sector_bytes: layout.sector_bytes,
         bios,
         // Firmware can also start the El Torito image of a hybrid ISO.

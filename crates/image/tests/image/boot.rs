@@ -91,6 +91,16 @@ fn iso_boots_only_with_an_efi_entry() {
 }
 
 #[test]
+fn truncated_disk_boots_in_no_mode() {
+    for label in ["gpt", "dos"] {
+        let whole = disk(&format!("table 8M 'label: {label}\n,,L'; boot_code"));
+        assert!(examine(whole.as_slice()).unwrap().bios);
+        let cut = examine(&whole[..4 << 20]).unwrap();
+        assert!(!cut.bios && !cut.uefi && cut.summary.contains("truncated"), "{label}: {cut:?}");
+    }
+}
+
+#[test]
 fn images_without_a_table_are_described() {
     for (script, summary) in [
         ("mke2fs -q disk 2M", "a bare ext4 volume"),
