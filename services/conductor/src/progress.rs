@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bessemer_domain::model::ids::NodeId;
+use bessemer_image::permit::masked;
 use bessemer_proto::v1::{NodeProgress, Progress};
 
 /// The newest progress of each node that has any.
@@ -23,7 +24,29 @@ struct Boards {
     boots: HashMap<NodeId, String>,
 }
 
+/// Shows the error that a request outside a plan retries, until it is dropped.
+pub(crate) struct RetryNote<'a> {
+    board: &'a ProgressBoard,
+    node: NodeId,
+}
+
+impl RetryNote<'_> {
+    pub(crate) fn show(&self, error: &str) {
+        self.board.note_retry(self.node, Some(masked(error)));
+    }
+}
+
+impl Drop for RetryNote<'_> {
+    fn drop(&mut self) {
+        self.board.note_retry(self.node, None);
+    }
+}
+
 impl ProgressBoard {
+    pub(crate) const fn retry_note(&self, node: NodeId) -> RetryNote<'_> {
+        RetryNote { board: self, node }
+    }
+
     /// Updates the progress of a node's step.
     pub(crate) fn note(&self, node: NodeId, progress: Progress) {
         let progress = Progress { at: Some(bessemer_runtime::clock::now().into()), ..progress };

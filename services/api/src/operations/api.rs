@@ -203,8 +203,9 @@ impl Api {
             let progress =
                 heard().filter(|it| it.step.is_empty() || it.step == planned.step.to_string());
             progress::tell(status, plan.kind, &planned.status, progress);
+            progress::tell_booted(status, &planned.step);
             progress::tell_reserve(status, state, node, plan.kind);
-        } else if state.attachment(node.id).due_move().is_some() {
+        } else if status.waiting_on.is_some() {
             progress::tell_retry(status, heard().as_ref());
         }
         message

@@ -1,7 +1,7 @@
 //! The progress of steps.
 
 use bessemer_domain::State;
-use bessemer_domain::model::node::{Node, PlanKind, StepStatus};
+use bessemer_domain::model::node::{Node, PlanKind, Step, StepStatus};
 use bessemer_domain::model::site::settings::RESERVED_SLOTS;
 use bessemer_proto::v1;
 
@@ -19,6 +19,15 @@ pub(crate) fn tell_reserve(
         && let Some(reserved @ 1..) = state.site().setting(RESERVED_SLOTS)
     {
         wait.what = format!("{}, and keeps {reserved} for other projects", wait.what);
+    }
+}
+
+/// Once the agent reports on its wait for disks, the boot is no longer what takes time.
+pub(crate) fn tell_booted(status: &mut v1::NodeStatus, step: &Step) {
+    let progress = status.progress.as_ref().filter(|_| step.boots_agent());
+    let progress = progress.filter(|it| !it.message.is_empty() && it.retried_error.is_empty());
+    if let Some((wait, progress)) = status.waiting_on.as_mut().zip(progress) {
+        wait.what = format!("the agent, which has booted ({})", progress.message);
     }
 }
 
@@ -60,5 +69,28 @@ pub(crate) fn tell_retry(status: &mut v1::NodeStatus, progress: Option<&v1::Prog
     waiting_on.retried_error.clone_from(&progress.retried_error);
     if !progress.retried_error.is_empty() {
         waiting_on.what += &format!(" (retrying: {})", progress.retried_error);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn boot_step_names_the_wait_of_its_agent() {
+        let waits_for = |step: Step, message: &str| {
+            let mut status = v1::NodeStatus::default();
+            step.waits_for().clone_into(&mut status.waiting_on.get_or_insert_default().what);
+            message.clone_into(&mut status.progress.get_or_insert_default().message);
+            tell_booted(&mut status, &step);
+            status.waiting_on.unwrap().what
+        };
+        let found = "1 of 2 disks found";
+        assert_eq!(
+            waits_for(Step::Deploy, found),
+            format!("the agent, which has booted ({found})")
+        );
+        assert_eq!(waits_for(Step::Deploy, ""), Step::Deploy.waits_for());
+        assert_eq!(waits_for(Step::WriteImage, found), Step::WriteImage.waits_for());
     }
 }

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::gate::{Gate, boot_mode_to_hardware};
 use super::identity::BmcError;
 use crate::cluster::epoch::Epoch;
+use crate::progress::RetryNote;
 use crate::retry;
 
 const SHOW_TIMEOUT: Duration = Duration::from_secs(20);
@@ -34,6 +35,7 @@ pub(crate) enum RequestError {
 /// A message with the failed change and the BMC's last error.
 pub(crate) async fn carry_out(
     gate: &Gate,
+    note: &RetryNote<'_>,
     node: NodeId,
     epoch: Epoch,
     request: &ManagementRequest,
@@ -49,6 +51,7 @@ pub(crate) async fn carry_out(
             return Err(last_error);
         }
         tracing::warn!(node.id = %node, error = %last_error, "trying again");
+        note.show(&chain(&error));
         backoff.wait().await;
         if !is_pending() {
             error.await_late_change().await;

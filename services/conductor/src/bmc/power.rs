@@ -18,6 +18,7 @@ use crate::agent::sessions::Agents;
 use crate::bmc::boot_source::{once, renew_boot_source, set_boot_mode};
 use crate::cluster::epoch::Epoch;
 use crate::logs::Logs;
+use crate::progress::ProgressBoard;
 use crate::retry;
 
 /// How long a BMC may report a machine as off after it was powered on.
@@ -39,6 +40,7 @@ pub(crate) struct PowerControl {
     pub(crate) gate: Gate,
     pub(crate) agents: Arc<dyn Agents>,
     pub(crate) logs: Logs,
+    pub(crate) progress: ProgressBoard,
     /// The base URL of the media that this conductor serves.
     pub(crate) http_url: Option<String>,
 }
@@ -80,6 +82,7 @@ pub(crate) async fn set(
     let deadline = deadline(control, node, until);
     let is_late = || std::time::Instant::now() >= deadline;
     let mut backoff = retry::backoff();
+    let note = control.progress.retry_note(node);
     let mut last_error = "no conductor handled it in time".to_owned();
     let mut is_due = is_left_running || !is_late() || was_begun(control, node, epoch, target).await;
     while is_due {
@@ -92,6 +95,7 @@ pub(crate) async fn set(
             break;
         }
         tracing::warn!(node.id = %node, error = last_error, "power not changed; trying again");
+        note.show(&last_error);
         backoff.wait().await;
         if !is_pending(control, node, until) {
             error.await_late_change().await;

@@ -44,6 +44,7 @@ pub(crate) struct Heartbeats {
     pub(crate) metrics: Metrics,
     pub(crate) transport: Transport,
     pub(crate) ramdisks: Ramdisks,
+    pub(crate) has_bmc_address: bool,
 }
 
 /// Registers, and renews the lease until stopped. Then unregisters, so that other conductors take
@@ -153,6 +154,7 @@ fn condition(heartbeats: &Heartbeats) -> ConductorCondition {
         stalled_seconds: heartbeats.metrics.stalled_for().as_secs(),
         said_at: Some(now.into()),
         feature_level: FeatureLevel::SUPPORTED.0,
+        has_bmc_address: heartbeats.has_bmc_address,
         ramdisks: Some(bessemer_wire::machine::ramdisks_to_proto(heartbeats.ramdisks)),
     }
 }

@@ -62,9 +62,11 @@ pub(super) async fn perform(workers: &Workers, node: NodeId, effect: Effect) {
             tell(cluster, node, CommandBody::ExpireIdleAgent { node, epoch, until }).await;
         }
         Effect::SetManagement { epoch, request } => {
-            let failure = management::carry_out(&workers.power.gate, node, Epoch(epoch), &request)
-                .await
-                .err();
+            let note = workers.power.progress.retry_note(node);
+            let failure =
+                management::carry_out(&workers.power.gate, &note, node, Epoch(epoch), &request)
+                    .await
+                    .err();
             let request = Box::new(request);
             let failure = failure.map(|it| it.to_string());
             tell(cluster, node, CommandBody::ReportManagement { node, epoch, request, failure })

@@ -322,6 +322,7 @@ fn assemble(
 
     let sessions = Sessions::new(cluster.clone(), logs.clone());
     let agent_silence = config.agent.silence();
+    let has_bmc_address = listeners.bmc_url() != listeners.http_url();
     let settings = steps::Settings {
         limits: config.agent,
         fast_track: config.fast_track,
@@ -353,6 +354,7 @@ fn assemble(
         gate: gate.clone(),
         agents: Arc::clone(&steps.agents),
         logs: logs.clone(),
+        progress: progress.clone(),
         http_url: listeners.http_url(),
     };
     let workers = Workers { steps, power };
@@ -400,7 +402,8 @@ fn assemble(
         .stop
         .clone()
         .run_until_cancelled_owned(site::until_sealing_key(cluster.replica.clone(), keys));
-    let heartbeats = Heartbeats { cluster, members, progress, metrics, transport, ramdisks };
+    let heartbeats =
+        Heartbeats { cluster, members, progress, metrics, transport, ramdisks, has_bmc_address };
     let lease = cluster::keep_lease(heartbeats, registration, lease_sender, handle.stop.clone());
     handle.tasks.spawn(hold_lease(has_key.then(|_| lease), send_proposals));
 }

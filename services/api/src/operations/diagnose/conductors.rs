@@ -41,6 +41,7 @@ pub(super) fn conductors(seen: &Observations) -> Vec<Finding> {
             subject.warn(message, "is NATS up? its log says more; nothing is lost meanwhile");
         }
     }
+    bmc_addresses(&mut subject, &online);
     let mut kinds = BTreeMap::<(&str, &str), usize>::new();
     for node in &seen.nodes {
         let spec = node.spec.as_ref();
@@ -75,4 +76,18 @@ pub(super) fn conductors(seen: &Observations) -> Vec<Finding> {
         }
     }
     subject.or_healthy(|| format!("{} online", online.len()))
+}
+
+/// A node can move to any conductor of its group, so its BMC must reach them all.
+fn bmc_addresses(subject: &mut Subject, online: &[&Conductor]) {
+    let has_address = |it: &Conductor| it.condition.as_ref().map(|it| it.has_bmc_address);
+    for lacking in online.iter().filter(|it| has_address(it) == Some(false)) {
+        let mut group = online.iter().filter(|it| it.conductor_group == lacking.conductor_group);
+        if let Some(other) = group.find(|it| has_address(it) == Some(true)) {
+            subject.warn(
+                format!("{} has an address for BMCs, and {} has none", other.id, lacking.id),
+                "unless BMCs reach its own address, repeat `bessemer init` there with --bmc-address",
+            );
+        }
+    }
 }

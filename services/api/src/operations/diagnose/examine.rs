@@ -269,6 +269,17 @@ mod tests {
                 ],
             ),
             (
+                |seen| {
+                    for (conductor, has_bmc_address) in
+                        seen.conductors.iter_mut().zip([true, false])
+                    {
+                        conductor.condition =
+                            Some(ConductorCondition { has_bmc_address, ..Default::default() });
+                    }
+                },
+                vec![(Warning, "c1 has an address for BMCs, and c2 has none")],
+            ),
+            (
                 |seen| seen.images = Err(NoCache { errors: Vec::new() }),
                 vec![(Problem, "no image cache answers: none")],
             ),

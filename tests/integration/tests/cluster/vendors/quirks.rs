@@ -214,6 +214,7 @@ async fn power_off_waits_for_flash_that_outlives_its_step() {
     let resets = || lab.site.bmc(0).orders().iter().filter(|it| it.contains("ResetType")).count();
     let before = resets();
     machine.node("power off", "").await;
+    lab.site.until("n", |it| it.waiting_on.iter().any(|it| it.what.contains("retrying: "))).await;
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(resets(), before);
     machine.bmc(|bmc| bmc.finish_flash(true));
