@@ -3,8 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use bessemer_client::Error;
+use bessemer_proto::message;
+use bessemer_proto::v1::preview_changes_request::{self, change::Request};
 use bessemer_proto::v1::{
-    CreateNodeRequest, DeleteNodeRequest, GetNodeRequest, Node, NodeSpec, UpdateNodeRequest,
+    CreateNodeRequest, DeleteNodeRequest, GetNodeRequest, Node, NodeSpec, PreviewChangesRequest,
+    UpdateNodeRequest,
 };
 use prost_types::FieldMask;
 use uuid::Uuid;
@@ -18,6 +22,12 @@ use crate::arguments::Mutation;
 use crate::confirm;
 use crate::failure::Failure;
 use crate::session::Session;
+
+/// The API's limit for one request.
+const PREVIEWS_MAX: usize = 1000;
+
+const KEEP_DISKS: &str =
+    "to delete it and leave its disks as they are, first run `bessemer node maintenance on NODE`";
 
 /// `node create`.
 #[derive(Debug, clap::Args)]
@@ -132,7 +142,10 @@ pub(crate) struct Delete {
 impl Delete {
     /// With several nodes, prints the last state of the deleted ones.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let Some(meant) = self.change.meant_for(session, "delete").await? else { return Ok(()) };
+        let meant = self.change.selection.resolve_for(session, "delete").await?;
+        if self.change.selection.is_dry_run() {
+            return preview_deletion(session, &meant).await;
+        }
         let shown = if session.asks { confirm_deletion(session, &meant).await? } else { [].into() };
         let delete = async |NodeRequest { node, command_id, version }| {
             let mut request = DeleteNodeRequest { command_id, node, version };
@@ -142,7 +155,10 @@ impl Delete {
             }
             session.client.delete_node(request).await.map_err(|error| {
                 let outdated = confirm::as_outdated(&error).filter(|_| !shown.is_empty());
-                outdated.unwrap_or_else(|| error.into())
+                outdated.unwrap_or_else(|| match error.reason() {
+                    Some("ILLEGAL_TRANSITION") => Failure::from(error).hint(KEEP_DISKS),
+                    _ => error.into(),
+                })
             })
         };
         match meant {
@@ -166,6 +182,35 @@ impl Delete {
             }
         }
     }
+}
+
+/// Lists the nodes that would be deleted, and fails if others would be refused.
+async fn preview_deletion(session: &Session, meant: &SelectedNodes) -> Result<(), Failure> {
+    let mut nodes = meant.read(session).await?;
+    let mut refusals = Vec::new();
+    for batch in nodes.chunks(PREVIEWS_MAX) {
+        let change = |node: &Node| {
+            let node = super::label(node).to_owned();
+            let request = Request::DeleteNode(DeleteNodeRequest { node, ..Default::default() });
+            message!(preview_changes_request::Change { request: Some(request) })
+        };
+        let request =
+            message!(PreviewChangesRequest { changes: batch.iter().map(change).collect() });
+        match session.client.preview_changes(request).await {
+            Ok(preview) => refusals.extend(preview.outcomes.into_iter().map(|it| it.refusal)),
+            // An older member cannot preview a deletion, and a reader may not.
+            Err(Error::Refused(it)) => {
+                eprintln!("warning: the deletion was not checked: {}", it.message);
+                break;
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let mut refused = refusals.iter();
+    nodes.retain(|_| refused.next().is_none_or(String::is_empty));
+    session.format.list(&nodes, &NODES)?;
+    refusals.retain(|it| !it.is_empty());
+    if refusals.is_empty() { Ok(()) } else { Err(Failure::refused(refusals.join("; "))) }
 }
 
 /// Shows the nodes, and asks once. Returns the node for each selected name.

@@ -236,6 +236,12 @@ async fn updates_and_deletes_multiple_nodes() {
     assert_eq!(names("node list --maintenance true").await.1, old);
 
     assert_eq!(names("node delete --select shard=old --dry-run").await.1, old);
+    let parent = dev.json("node show machine-3").await;
+    let parent = parent["metadata"]["id"].as_str().unwrap();
+    dev.json(&format!("node set machine-4 --parent-node {parent}")).await;
+    let (code, deletable, complaint) = names("node delete --select shard=old --dry-run").await;
+    assert_eq!((code, deletable.as_str()), (Some(2), "machine-1\nmachine-2\n"), "{complaint}");
+    assert!(complaint.contains("is the parent_node of machine-4"), "{complaint}");
     for line in ["node delete --select shard=", "node delete --select shard=new", "node delete"] {
         assert_eq!(names(line).await.0, Some(2), "{line}");
     }

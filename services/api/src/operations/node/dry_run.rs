@@ -74,6 +74,10 @@ impl Api {
                     Box::new(port::spec_from_proto(node, &request.spec.unwrap_or_default())?);
                 (PORTS.command)(None, Edit::Create { id: new_id(&request.id)?.into(), spec })
             }
+            Request::DeleteNode(request) => {
+                let node = Target::find(requester, state, &request.node)?.node.id;
+                CommandBody::DeleteNode { node, expected_version: super::expected(request.version) }
+            }
             Request::Order(order) => {
                 return self.try_order(requester, state.clone(), order).await.map(Vec::from_iter);
             }
