@@ -52,11 +52,11 @@ fn has_new_user(state: &State, node: &Node, operation: &Operation) -> bool {
 }
 
 /// The node's last order that did work on the machine, if it can be repeated.
-fn failed_order<'a>(state: &'a State, node: &Node) -> Option<&'a OperationKind> {
+fn failed_order<'a>(state: &'a State, node: &Node) -> Option<&'a Operation> {
     let steers = [Verb::Manage, Verb::Unhold].map(OperationKind::Provision);
     let works = |kind: &OperationKind| kind.is_provisioning() && !steers.contains(kind);
     let last = state.operations().of(node.id).rfind(|it| works(&it.order.kind))?;
-    is_repeatable(state, last).then_some(&last.order.kind)
+    is_repeatable(state, last).then_some(last)
 }
 
 fn power_action(state: &State, node: &Node) -> Option<Action> {
@@ -75,12 +75,17 @@ fn power_action(state: &State, node: &Node) -> Option<Action> {
 /// was not meant to be erased and offered.
 pub(super) fn provides(state: &State, node: &Node) -> bool {
     use OperationKind::{ProvideAndDeploy, Provision};
+    let has_cleaned = |it: &Operation| match it.order.kind {
+        Provision(Verb::Provide | Verb::Undeploy) => true,
+        // It ends in `manageable` if its deployment is refused, and must not erase then.
+        ProvideAndDeploy => {
+            it.end.iter().any(|end| end.provision_state == ProvisionState::CleanFailed)
+        }
+        _ => false,
+    };
     [ProvisionState::CleanFailed, ProvisionState::Manageable].contains(&node.provision.state)
         && node.spec.retired.is_none()
-        && matches!(
-            failed_order(state, node),
-            Some(Provision(Verb::Provide | Verb::Undeploy) | ProvideAndDeploy)
-        )
+        && failed_order(state, node).is_some_and(has_cleaned)
 }
 
 /// A button for each action that the nodes need. It leads to the usual confirmation.
