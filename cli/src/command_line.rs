@@ -38,7 +38,7 @@ use crate::host::pki::PkiCommand;
 use crate::host::qualify::Qualify;
 use crate::host::site;
 use crate::output::{Format, print};
-use crate::session::{Credentials, Session};
+use crate::session::{Credentials, DEFAULT_API, Session};
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -57,9 +57,6 @@ pub(crate) struct CommandLine {
     #[command(subcommand)]
     command: Command,
 }
-
-/// The default address of `bessemer dev`.
-const DEFAULT_API: &str = "http://127.0.0.1:6385";
 
 #[derive(Debug, clap::Args)]
 struct Global {

@@ -21,6 +21,9 @@ use crate::remedies::as_command;
 /// interactive use.
 const DEADLINE: Duration = Duration::from_secs(5);
 
+/// The member to ask if neither a context nor an option names one.
+pub(crate) const DEFAULT_API: &str = "http://127.0.0.1:6385";
+
 /// There is no flag for the token, because arguments are visible to all users of the host.
 const TOKEN_VARIABLE: &str = "BESSEMER_TOKEN";
 
@@ -187,10 +190,13 @@ impl From<Error> for Failure {
                     endpoints.join(", ")
                 ),
             )
-            .hint(
+            .hint(if endpoints.iter().all(|it| it.trim_end_matches('/') == DEFAULT_API) {
+                "that is the default without a context or --api. `bessemer init` saves a context \
+                 only for its own user, so try sudo; `bessemer dev` starts a cluster for trials"
+            } else {
                 "is the cluster up, and are --api or BESSEMER_API its addresses? \
-                 `bessemer init` or `bessemer dev` starts one on this machine",
-            )
+                 `bessemer init` or `bessemer dev` starts one on this machine"
+            })
             .hint("a member also stays silent without a quorum, which `bessemer doctor` reports"),
             Error::Refused(refusal) => {
                 let exit = match refusal.code {

@@ -128,6 +128,12 @@ impl Import {
         enroll.manage = self.manage;
         let enrolled = session.client.enroll_machines(enroll).await?.machines;
         warn_of_ipmi_logins(&enrolled);
+        if !self.manage && enrolled.iter().any(|it| !it.existed) {
+            eprintln!(
+                "note: repeat with --manage to make the nodes `manageable`; unlike `node manage`, \
+                 that also pins self-signed BMC certificates"
+            );
+        }
         finish(session, &enrolled, self.manage, failures).await
     }
 }

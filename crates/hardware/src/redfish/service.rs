@@ -478,7 +478,8 @@ const TLS_FAILURES: [(&[&str], &str); 4] = [
     ),
     (
         &["certificate"],
-        "see driver_info.redfish_verify_ca; `bessemer bmc probe` shows the fingerprint to pin",
+        "see driver_info.redfish_verify_ca; `bessemer bmc probe` shows the fingerprint to pin, and \
+         `bessemer node import --manage` pins those of a file",
     ),
 ];
 
