@@ -24,8 +24,6 @@ pub enum Sabotage {
     MemberVotesWithShortLog,
     /// A job asks for the nodes of its group one at a time.
     JobAllocatesSingly,
-    /// A rollout limits its nodes by their serial numbers, and not by their racks.
-    RolloutIgnoresRacks,
     /// In the search: an agent writes and erases protected disks.
     AgentIgnoresProtection,
     /// In the search: an agent chooses a rebuild's disk by the request's hints alone.
@@ -38,4 +36,6 @@ pub enum Sabotage {
     CleaningSkipsDisk,
     /// In the search: the switch ignores some calls.
     SwitchDropsCalls,
+    /// A rollout limits its nodes by their serial numbers, and not by their racks.
+    RolloutIgnoresRacks,
 }

@@ -111,6 +111,11 @@ impl Run {
         self.send(Role::Operator, body)
     }
 
+    /// Whether the members' version has this level. An older one cannot read its commands.
+    pub(super) fn knows(&self, level: FeatureLevel) -> bool {
+        level <= self.sequence.highest_level
+    }
+
     /// Sends a service's command. Returns whether it was accepted.
     pub(super) fn report(&mut self, body: CommandBody) -> bool {
         self.send(Role::Service, body)

@@ -192,7 +192,7 @@ fn rollout_command(run: &mut Run) -> CommandBody {
 
 pub(super) fn create_rollout(run: &mut Run) {
     let mut body = rollout_command(run);
-    if run.chance(70) {
+    if run.chance(70) || !run.knows(FeatureLevel::SCHEDULES_ROLLOUTS) {
         run.request(body);
         return;
     }
@@ -220,6 +220,9 @@ pub(super) fn create_rollout(run: &mut Run) {
 }
 
 pub(super) fn release_turn(run: &mut Run) {
+    if !run.knows(FeatureLevel::SCHEDULES_ROLLOUTS) {
+        return;
+    }
     let waits =
         |id: &RolloutId| run.state.rollout_turns(*id).is_some_and(|it| !it.waiting.is_empty());
     let waiting = run.state.rollouts().map(|it| it.id).find(waits);
@@ -229,6 +232,9 @@ pub(super) fn release_turn(run: &mut Run) {
 }
 
 pub(super) fn skip_turn(run: &mut Run) {
+    if !run.knows(FeatureLevel::SCHEDULES_ROLLOUTS) {
+        return;
+    }
     let rollout = any_rollout(run);
     run.request(CommandBody::SkipTurn { rollout, node: run.node_id(), reason: "busy".to_owned() });
 }

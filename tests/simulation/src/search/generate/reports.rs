@@ -134,6 +134,9 @@ pub(super) fn sync_health(run: &mut Run) {
 }
 
 pub(super) fn sync_firmware(run: &mut Run) {
+    if !run.knows(FeatureLevel::TRACKS_FIRMWARE) {
+        return;
+    }
     let Some(node) = run.node() else { return };
     let (conductor, incarnation) = owner(run, &node);
     let mut firmware = Box::<Firmware>::default();
