@@ -6,7 +6,7 @@
 
 use super::identity::{missing, serial};
 use super::view::listed_among;
-use super::{Bus, DiskRules, ListedMedium, MediumKind, Source, Survey, SurveyedDisk};
+use super::{Bus, DiskRules, ListedMedium, MediumKind, Source, Survey};
 use crate::model::node::Disk;
 use crate::model::{Problem, Reason};
 
@@ -73,13 +73,6 @@ impl Survey {
             !earlier.listed.is_empty() && known.all(|it| it.disk.name != drive.disk.name)
         };
         self.view().hidden().filter(|it| it.kind == MediumKind::Drive).filter(is_new).count()
-    }
-
-    /// Whether no device has taken the position of this disk, which the count included.
-    fn is_bay_empty(&self, gone: &Disk) -> bool {
-        !gone.by_path.is_empty()
-            && SurveyedDisk::unexamined(gone.clone()).is_fixed()
-            && self.disks.iter().all(|it| it.disk.by_path != gone.by_path)
     }
 
     fn is_in_volume(&self, drive: &ListedMedium) -> bool {
@@ -194,12 +187,7 @@ impl Shortfall {
         }
         let count = match policy.expected_disks {
             Some(expected) => (expected as usize).saturating_sub(survey.present().len()),
-            None => {
-                let (protected, others): (Vec<_>, Vec<_>) =
-                    missing.iter().partition(|it| policy.skips(it));
-                let empty_bays = protected.into_iter().filter(|it| survey.is_bay_empty(it)).count();
-                survey.missing_count.saturating_sub(empty_bays).min(others.len())
-            }
+            None => survey.missing_count.min(missing.iter().filter(|it| !policy.skips(it)).count()),
         };
         let view = survey.view();
         // A device that the BMC does not list may be that medium, under another description.

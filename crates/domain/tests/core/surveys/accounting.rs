@@ -146,3 +146,14 @@ fn python_agent_can_be_held_only_to_a_written_disk_with_an_id() {
     assert_has(&refusal.message, &["no id of its own"]);
     assert_has(&check(&with_id, cleaning(&with_id, &rules)).unwrap_err().message, &["--expect"]);
 }
+
+#[test]
+fn cleaning_without_a_disk_names_the_drives_that_lack_a_volume() {
+    let rules = with(DiskRules::default(), |it| it.policy.expected_disks = Some(1));
+    for (listed, advice) in [(vec![drive("FREE", 8)], "in no volume"), (vec![], "their driver")] {
+        let known = seen_in_turn([listing(&listed, [])]);
+        let shortfall = Shortfall::of(&known.survey, &[], &rules);
+        let account = account(&known, &shortfall, &rules.policy, &Erasure::default());
+        assert_has(&account.failure.unwrap().message, &[advice]);
+    }
+}

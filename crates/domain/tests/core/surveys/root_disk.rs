@@ -385,16 +385,3 @@ fn used_spare_does_not_send_the_system_to_a_blank_data_disk() {
     let now = [in_bay(1, data("sda", 8, "SPARE")), earlier[1].clone()];
     assert_has(&chosen_after(&earlier, &now, keeping(&earlier[0], &[])), &["ROOT_DISK_CHANGED"]);
 }
-
-#[test]
-fn empty_bay_of_a_protected_disk_does_not_count_against_a_replaced_root_disk() {
-    let earlier = [in_bay(1, system("sda", 8, "ROOT")), in_bay(2, data("sdb", 16, "OSD"))];
-    let root = |now: SurveyedDisk| {
-        let known = seen_in_turn([survey(earlier.clone()), survey([now])]);
-        let request = with(keeping(&earlier[0], &[]), |it| it.missing = known.missing.clone());
-        deploying(&known.survey, &protecting("serial", "OSD"), request).approved().is_ok()
-    };
-    assert!(root(in_bay(1, blank("sda", 8, "NEW"))));
-    // The protected disk was replaced, and the root disk may be loose.
-    assert!(!root(in_bay(2, blank("sda", 8, "NEW"))));
-}
