@@ -184,7 +184,12 @@ impl Situation {
                 if !self.cluster.state.labels_writes() {
                     self.oracle.change_at_level_7(to, &self.running());
                 }
-                self.oracle.change(to, &self.running(), self.cluster.node().deployment.is_none());
+                let node = self.cluster.node();
+                let job = node.allocation.and_then(|it| self.cluster.state.allocation(it));
+                // Level 7 gives a lessee the site's system, whoever it was for.
+                let job = job.filter(|_| self.cluster.state.labels_writes());
+                let job = job.map_or(SITE, |it| &it.spec.owner);
+                self.oracle.change(to, &self.running(), node.deployment.is_none(), job);
                 let owner = FieldChange::Owner(to.owner.to_owned());
                 self.cluster
                     .send(SITE, update(vec![owner, FieldChange::Lessee(to.lessee.into())]))?;

@@ -194,8 +194,9 @@ impl Oracle {
         }
     }
 
-    /// A plain change. `running` has the marks of the node's deployments.
-    pub(super) fn change(&mut self, to: Projects, running: &Marks, is_free: bool) {
+    /// A plain change. `running` has the marks of the node's deployments, and `job` is the project
+    /// that has allocated the node.
+    pub(super) fn change(&mut self, to: Projects, running: &Marks, is_free: bool, job: &str) {
         let from = std::mem::replace(&mut self.projects, to);
         let old = from.holders();
         let new = to.holders();
@@ -203,7 +204,9 @@ impl Oracle {
             && from.lessee == SITE
             && to.lessee != SITE
             && [SITE, to.owner].contains(&from.owner);
+        let is_for_third = from.owner == SITE && ![SITE, to.owner, to.lessee].contains(&job);
         let gives_system = is_leased_out
+            && !(is_for_third && to.lessee != to.owner)
             && running
                 .difference(&self.withheld)
                 .any(|it| self.values[it].users.have_tenant_of(old));

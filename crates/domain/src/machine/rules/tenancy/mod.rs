@@ -175,10 +175,11 @@ impl State {
             && !self.label(node, &Item::Allocation).belongs_to(&Tenure::of(&node.spec))
     }
 
-    /// The project for which an operator or a scheduler uses the node: the holder of its
-    /// allocation, or the one that Nova has named. It need not be the node's tenant.
+    /// The project for which an operator or a scheduler uses the node: the holder of an ownerless
+    /// node's allocation, or the one that Nova has named. It need not be the node's tenant.
     pub(crate) fn customer_of<'a>(&'a self, node: &'a Node) -> Option<&'a str> {
-        let holder = node.allocation.and_then(|id| self.allocation(id)).map(|it| &*it.spec.owner);
+        let allocation = node.allocation.filter(|_| node.spec.owner.is_empty());
+        let holder = allocation.and_then(|id| self.allocation(id)).map(|it| &*it.spec.owner);
         holder.into_iter().chain(node.spec.instance_project()).find(|it| !it.is_empty())
     }
 
