@@ -177,6 +177,8 @@ JOBS = [
         "active; protect model SSD16; replace osd1 data; undeploy", "root=blank osd1=data osd2=data"),
     Job("protected-equal-volumes", "cli", VOLUMES,
         "active; protect volume_name osd1 osd2; undeploy", "os=blank osd1=data osd2=data"),
+    Job("protected-volume-of-drive-size", "cli", "controller perc 8 8 8 8; plug disk 4",
+        "manageable; raid os vol; use; protect volume_name vol; inspect; raid os vol", "os=blank vol=data disk=data"),
     Job("protected-disk-of-volume-size", "cli", "controller hpe 8 8; volume stale d0 d1; plug disk 8 data",
         "enroll; protect serial {disk.serial}; inspect; raid os", "os=blank disk=data"),
     Job("protected-drive-of-volume", "cli", "controller hpe 16 16; volume vol d0 d1 content=data; plug root 8",
@@ -191,6 +193,8 @@ JOBS = [
     Job("aborted-write", "cli", PAIR, "available; abort-after-write old; reorder; deploy new", FRESH),
     Job("aborted-rebuild", "cli nova", PAIR, "active; interrupt rebuild new; abort", INTACT),
     Job("aborted-rebuild-repeated", "nova", PAIR, "active; interrupt rebuild new; rebuild new", REBUILT),
+    Job("reseated-root-disk", "nova", PAIR,
+        "active; hide root; fails ROOT_D rebuild new; reseat root; adopt-again", INTACT),
 
     # Adoption.
     Job("adopted-and-rebuilt", "apply nova", RUNNING, "enroll; adopt; rebuild new", REBUILT),
@@ -236,6 +240,10 @@ GUARDS = [
     Job("protected-spare-takes-over", "cli", TINY,
         TINY_ACTIVE + "; protect serial {d2.serial}; fail-over d1; never-silent vol undeploy",
         "root=blank vol=blank|data"),
+
+    Job("replaced-disk-among-protected-ids", "cli", CEPH,
+        "active; protect serial '<or> {osd1.serial} <or> {osd2.serial}'; replace osd2 data; "
+        "fails PROTECTED_DISK_MISSING undeploy", "root=old osd1=data osd2=data"),
 
     # No image goes to another disk or machine.
     Job("dead-root-disk", "metal3 nova", PAIR,

@@ -238,6 +238,14 @@ class Orders(Hardware):
         self._install("adopt", "old")
         check(self.server.starts == starts, "the adoption has restarted the machine")
 
+    def adopt_again(self) -> None:
+        """Keeps a system whose disk is back, with its image and config drive."""
+        name = self.server.name
+        intact = self.fleet.json("node", "show", name)["status"]["system"]
+        self.fleet.json("node", "adopt", name, "--wait")
+        spec = self.fleet.json("node", "show", name)["status"]["deployment"]["spec"]
+        check("old" in spec["image"]["source"] and spec.get("config_drive"), f"{spec} does not describe {intact}")
+
     def abort(self) -> None:
         """Returns to the system that a failed rebuild has left intact."""
         self._order("abort", "active")

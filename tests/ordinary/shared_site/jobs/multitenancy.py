@@ -7,6 +7,7 @@ for such an edit. Where it takes a system from another project, Bessemer needs `
 from testbed.checks import check
 
 from ..scene import Scene, Source
+from ..user import refused
 
 source = Source("multitenancy", "Ironic, Node Multi-Tenancy")
 SETTING = "Setting the Owner and Lessee"
@@ -171,3 +172,22 @@ def operator_reinstalls_for_next_lessee(s: Scene) -> None:
     s.blue.rescues(node)
     node.runs(s.blue.system)
     s.blue.reads_nothing_of(node, s.red)
+
+
+@source.job(SETTING)
+def lessee_reads_its_history_and_is_told_its_limits(s: Scene) -> None:
+    node = s.node(owner=s.lab, lessee=s.red)
+    s.red.deploy(node)
+    check("deploy" in s.red.cli("node history", node), "the history lacks the lessee's deployment")
+    with refused("--offline"):
+        s.red.cli("token issue", "colleague", "--role=operator", f"--project={s.red}")
+    with refused("cannot upload"):
+        s.red.cli("node rebuild", node, f"--image={__file__}")
+
+
+@source.job(SETTING)
+def new_owner_is_warned_of_protected_disks(s: Scene) -> None:
+    node = s.node(owner=s.lab)
+    s.lab.patch(node, {"properties/skip_block_devices": [{"serial": "DATA"}]})
+    output = s.staff.cli("node set", node, f"--owner={s.institute}")
+    check("skip_block_devices" in output, f"the change has no warning: {output}")

@@ -166,3 +166,17 @@ def automatic_lease_is_made_permanent(s: Scene) -> None:
     destroy(s, node)
     s.red.install(node, s.red.upgrade)
     node.runs(s.red.upgrade)
+
+
+@source.job("spawn, on a node that a lessee has had")
+def instance_waits_for_cleaning_after_a_medium(s: Scene) -> None:
+    node = s.node(lessee=s.red)
+    s.red.order("media", node, f"--attach={s.red.system.url}")
+    s.staff.lease(node, None)
+    s.staff.settle(node)
+    s.staff.set_instance_info(node, instance_info(s.blue))
+    with refused("has not been cleaned"):
+        s.staff.provision(node, "active")
+    s.staff.order("manage", node)
+    s.staff.order("provide", node)
+    spawn(s, node, s.blue)
