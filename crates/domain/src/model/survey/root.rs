@@ -303,10 +303,13 @@ impl<'a> Choice<'a> {
             true => disks[*it].disk.size_bytes < disks[*other].disk.size_bytes,
             false => alike.contains(it),
         };
-        // A disk in the lost one's bay is its replacement, whatever it holds.
+        // Ironic's default would take a used replacement in the lost disk's bay, and no data disk.
+        let is_spare = |it: &usize| {
+            let is_in_bay = home.disk().is_some_and(|own| is_in_place(*it, own));
+            self.hints.is_empty() && alike.contains(it) && is_in_bay
+        };
         let wins = |it: &usize, other: &usize| {
-            (disks[*it].is_bootable() && is_better(it, other))
-                || (alike.contains(it) && home.disk().is_some_and(|own| is_in_place(*it, own)))
+            (disks[*it].is_bootable() || is_spare(it)) && is_better(it, other)
         };
         let is_outranked = |other: &usize| is_lost && candidates.iter().any(|it| wins(it, other));
         candidates.iter().copied().filter(|it| is_free(it) && !is_outranked(it)).collect()
