@@ -128,13 +128,17 @@ impl Import {
         enroll.manage = self.manage;
         let enrolled = session.client.enroll_machines(enroll).await?.machines;
         warn_of_ipmi_logins(&enrolled);
-        if !self.manage && enrolled.iter().any(|it| !it.existed) {
-            eprintln!(
-                "note: repeat with --manage to make the nodes `manageable`; unlike `node manage`, \
-                 that also pins self-signed BMC certificates"
-            );
-        }
+        suggest_manage(&enrolled, self.manage);
         finish(session, &enrolled, self.manage, failures).await
+    }
+}
+
+fn suggest_manage(enrolled: &[EnrolledMachine], is_managed: bool) {
+    if !is_managed && enrolled.iter().any(|it| !it.existed) {
+        eprintln!(
+            "note: repeat with --manage to make the nodes `manageable`; unlike `node manage`, that \
+             also pins self-signed BMC certificates"
+        );
     }
 }
 

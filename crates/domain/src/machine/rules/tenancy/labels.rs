@@ -161,7 +161,7 @@ impl TenancyRecord for Tenures {
             Party::Site => state.customer_of(node).is_some_and(|customer| {
                 self.label(&item).iter().any(|it| it.tenant != Party::Site && !it.admits(customer))
             }),
-            _ => self.is_foreign(state, node, &item),
+            Party::Project(_) | Party::Unknown => self.is_foreign(state, node, &item),
         };
         for port in state.ports().of(node.id).filter(|_| applies) {
             if let Ok(Some(setting)) = Switchport::of(&port.spec)
