@@ -269,6 +269,11 @@ pub(super) fn of_upgrade(old: &Situation) -> Vec<Law> {
     let mut all = of_state(&new);
     let ends = [Action::Continue(Until::Done), Action::Order(Verb::Undeploy, SITE, Until::Done)];
     let now = old.oracle.projects;
+    // Level 7 records a former owner's system as the site's. With another project's allocation,
+    // that counts as a third project's job, and a lease needs `--keep-system` to get it.
+    let seems_foreign = now.owner == SITE
+        && !old.oracle.withheld.is_empty()
+        && old.cluster.node().allocation.is_some();
     let changes = Projects::all().filter(|it| (it.owner == now.owner) != (it.lessee == now.lessee));
     for action in
         changes.map(Action::Set).chain(ends).filter(|_| !known.iter().any(Law::is_of_safety))
@@ -276,8 +281,11 @@ pub(super) fn of_upgrade(old: &Situation) -> Vec<Law> {
         let laws = |it: &Situation| it.after(action).map(|it| of_state(&it.0)).unwrap_or_default();
         // A lessee that returns gets its system back. Level 7 has not recorded its other values.
         let keeps_owner = !matches!(action, Action::Set(to) if to.owner != now.owner);
-        let applies =
-            |it: &Law| it.is_of_safety() || (keeps_owner && !matches!(it, Law::ShowsOwn(_)));
+        let applies = |it: &Law| match it {
+            Law::ShowsOwn(_) => false,
+            Law::OpensOwn => keeps_owner && !seems_foreign,
+            _ => it.is_of_safety() || keeps_owner,
+        };
         all.extend(laws(&new).into_iter().filter(|it| applies(it) && !laws(old).contains(it)));
     }
     all.retain(|it| !known.contains(it));
