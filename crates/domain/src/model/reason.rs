@@ -117,8 +117,8 @@ reasons! {
         "Repeat the `--dry-run`, which now shows the current disks.";
     /// Cleaning found fewer disks than the machine had, or than its BMC lists.
     DisksMissing = "DISKS_MISSING",
-        "Check the disks and the ramdisk's drivers. If disks were removed for good, inspect the \
-         node with the agent. If the machine is diskless, set `properties.expected_disks`.";
+        "Check the disks and the ramdisk's drivers. If disks were removed or replaced, inspect \
+         the node with the agent. If the machine is diskless, set `properties.expected_disks`.";
     /// A disk selected for a software RAID array is not empty.
     DiskInUse = "DISK_IN_USE",
         "If its data can be discarded, run the clean step `erase_devices_metadata` before \
