@@ -1,6 +1,7 @@
 //! Hand-overs, automatic lessees and a lessee's notes. The simulation searches the other rules.
 
 use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::allocation::AllocationSpec;
 use bessemer_domain::model::node::{DeploymentSpec, FieldChange};
 use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::model::site::SiteCommand;
@@ -300,4 +301,15 @@ fn instance_is_refused_on_a_node_that_is_leased_to_another_project() {
     assert!(error.contains("leased to another project"), "{error}");
     world.update(info("project_id", "red")).unwrap();
     assert_eq!(check_instance(&world.state, world.node()), Ok(()));
+}
+
+#[test]
+fn request_for_a_project_on_the_sites_node_ends_with_its_allocation() {
+    let mut world = World::available().upgraded();
+    let spec = Box::new(AllocationSpec { owner: "blue".to_owned(), ..Default::default() });
+    let allocation = uuid::Uuid::max().into();
+    world.expect(CommandBody::CreateAllocation { allocation, spec, node: Some(world.subject) });
+    world.update(info("configdrive", "blue's")).unwrap();
+    world.expect(CommandBody::DeleteAllocation { allocation });
+    assert!(world.node().spec.instance_info.is_empty());
 }

@@ -170,7 +170,11 @@ pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
         .into());
     }
     let mut events = released(node);
-    if state.membership(id).is_some() && node.deployment.is_none() {
+    // On the site's node, nothing else records that the request is that project's.
+    let is_for_project = state.labels_writes()
+        && node.spec.tenant().is_empty()
+        && !existing(state, id)?.spec.owner.is_empty();
+    if (state.membership(id).is_some() || is_for_project) && node.deployment.is_none() {
         events.extend(expiry::without_request(state, node));
     }
     Ok(events)
