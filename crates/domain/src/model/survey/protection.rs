@@ -4,6 +4,8 @@
 //! volumes, and a protected volume every device that it may be. In turn, a protected device keeps
 //! every volume that it may be.
 
+use std::iter::repeat;
+
 use serde_json::json;
 
 use super::identity::{has_similar_size, stable_hints};
@@ -49,13 +51,10 @@ pub(crate) fn listed_ids(entry: &Hints) -> usize {
     ids.map(|(_, value)| value.matches("<or>").count()).max().unwrap_or_default()
 }
 
-/// Whether the entry names the volume, or one of its drives. A model that no device has can only
-/// mean drives.
+/// Whether the entry names the volume, or one of its drives.
 fn names_part(entry: &Hints, volume: &ListedMedium, survey: &Survey) -> bool {
     let mut parts = survey.listed.iter().filter(|it| volume.is_on(it)).chain([volume]);
-    let is_model =
-        || entry.contains_key("model") && selected(entry, &survey.plain_disks()).is_empty();
-    parts.any(|it| selects(entry, it)) && (names_one_disk(entry) || is_model())
+    names_one_disk(entry) && parts.any(|it| selects(entry, it))
 }
 
 fn protects_volume(policy: &DiskPolicy, volume: &ListedMedium, survey: &Survey) -> bool {
@@ -85,6 +84,25 @@ fn unresolved(entry: &serde_json::Value) -> Problem {
          inventory shows; inspect the node, or give a serial, wwn or volume_name that they show"
     );
     Problem::new(Reason::ProtectedDiskAtRisk, message)
+}
+
+/// A model that no device has may be meant for the drives of a volume, or for a disk that is gone.
+fn model_in_doubt(survey: &Survey, policy: &DiskPolicy) -> Option<Problem> {
+    let listing = survey.plain_disks();
+    let is_open = |it: &&Hints| it.contains_key("model") && selected(it, &listing).is_empty();
+    let volumes = survey.listed.iter().filter(|it| !protects_volume(policy, it, survey));
+    let mut pairs =
+        policy.skip.iter().filter(is_open).flat_map(|it| repeat(it).zip(volumes.clone()));
+    let (entry, volume) = pairs.find(|(entry, volume)| {
+        survey.listed.iter().any(|drive| volume.is_on(drive) && selects(entry, drive))
+    })?;
+    let message = format!(
+        "properties.skip_block_devices has {}, which matches only drives of volume `{}`; replace \
+         the entry with that volume_name to protect it, or else remove the entry",
+        json!(entry),
+        volume.volume_name
+    );
+    Some(Problem::new(Reason::ProtectedDiskAtRisk, message))
 }
 
 /// Replaces the entries that name a listed medium by entries for its devices.
@@ -128,7 +146,7 @@ pub fn for_devices(survey: &Survey, given: &DiskRules) -> DeviceRules {
         let entry = policy.skip.iter().find(|it| has_unmatched_id(it, survey));
         doubt = doubt.or_else(|| entry.map(|it| unresolved(&json!(it))));
     }
-    DeviceRules { rules, doubt }
+    DeviceRules { rules, doubt: doubt.or_else(|| model_in_doubt(survey, policy)) }
 }
 
 /// Rewrites the entries for hidden drives, so that they need not match a device. They still protect

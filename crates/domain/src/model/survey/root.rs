@@ -195,6 +195,10 @@ impl<'a> Choice<'a> {
             && (self.selector.0.identify_one_disk() || !self.flags.is_remote[index])
     }
 
+    fn has_link(&self) -> bool {
+        self.hints.get("name").is_some_and(|it| it.contains("/dev/disk/"))
+    }
+
     fn is_blank(&self, index: usize) -> bool {
         self.erases || self.survey.disks[index].is_blank()
     }
@@ -319,7 +323,7 @@ impl<'a> Choice<'a> {
     fn named(&self, home: &Home, found: Option<usize>) -> Option<usize> {
         let [only] = self.matching[..] else { return None };
         let Self { request, hints, selector: Selector(parsed), .. } = self;
-        let is_link = hints.get("name").is_some_and(|it| it.contains("/dev/disk/"));
+        let is_link = self.has_link();
         // Once a disk has failed, a data disk may get its kernel name, or be the only one left with
         // its model, or with the short WWN that all volumes of a controller share.
         let dead = self.survey.dead_disks();
@@ -348,7 +352,8 @@ impl<'a> Choice<'a> {
         let index = self.by_default()?;
         let disk = &self.survey.disks[index];
         let has_data = disk.contents.is_some() && !self.is_blank(index) && !disk.is_bootable();
-        if has_data && shortfall.total() > 0 && !self.selector.0.identify_one_disk() {
+        let is_named = self.selector.0.identify_one_disk() || self.has_link();
+        if has_data && shortfall.total() > 0 && !is_named {
             return Err(refusal::data_beside_missing_disk(self.survey, index));
         }
         Ok(index)

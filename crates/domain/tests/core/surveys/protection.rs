@@ -97,9 +97,10 @@ fn free_drive_is_not_taken_for_a_protected_volume_of_its_size() {
 }
 
 #[test]
-fn model_that_only_drives_have_protects_their_volume() {
+fn model_that_only_drives_have_stops_the_erasure_of_their_volume() {
     let survey = with(seen(20), |it| it.listed[3].disk.model = "ST8000".to_owned());
     let rules = protecting("model", "ST8000");
     assert_eq!(kept(&survey, &rules), "data");
-    assert_eq!(outcome(cleaning(&survey, &rules)), "erased, protected");
+    assert_has(&outcome(cleaning(&survey, &rules)), &["PROTECTED_DISK_AT_RISK", "volume `data`"]);
+    assert_eq!(outcome(cleaning(&survey, &protecting("model", "OTHER"))), "erased, erased");
 }
