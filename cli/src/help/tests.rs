@@ -64,6 +64,16 @@ fn topics_name_only_what_exists() {
     }
 }
 
+/// Programs that read `--help` take a line with six spaces and `--` for an option's definition.
+#[test]
+fn no_example_is_indented_like_an_option() {
+    for topic in topics().into_values() {
+        for line in topic.examples.lines() {
+            assert!(!line.starts_with("    --"), "{line}");
+        }
+    }
+}
+
 #[test]
 fn every_example_parses() {
     for topic in topics().into_values() {
