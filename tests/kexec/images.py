@@ -14,20 +14,24 @@ ROOT_INPUTS = [HERE / "build-root"]
 IMAGE_INPUTS = [*ROOT_INPUTS, HERE / "build-image", HERE / "blscfg.cfg", REPOSITORY / "deploy/ramdisk/mkuki"]
 
 
+def root_archive() -> Path:
+    """Returns the files that all images share. Its first call needs a Debian mirror."""
+    return _cached("root.tar", ROOT_INPUTS, HERE / "build-root")
+
+
 def image(layout: str) -> Path:
     """Returns the image with a layout of `build-image`. Newer packages do not cause a build."""
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with open(CACHE / "lock", "a") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        archive = _cached("root.tar", ROOT_INPUTS, HERE / "build-root")
-        return _cached(f"{layout}.qcow2", IMAGE_INPUTS, HERE / "build-image", archive, layout)
+    return _cached(f"{layout}.qcow2", IMAGE_INPUTS, HERE / "build-image", root_archive(), layout)
 
 
 def _cached(name: str, inputs: list[Path], *command: str | Path) -> Path:
     digest = hashlib.sha256(b"".join(it.read_bytes() for it in inputs)).hexdigest()[:16]
     path = CACHE / f"{digest}.{name}"
-    if not path.exists():
-        for outdated in CACHE.glob(f"*.{name}"):
-            outdated.unlink()
-        run(*command, path, seconds=BUILD_SECONDS)
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with open(CACHE / "lock", "a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not path.exists():
+            for outdated in CACHE.glob(f"*.{name}"):
+                outdated.unlink()
+            run(*command, path, seconds=BUILD_SECONDS)
     return path

@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from deployment import BOOT_ID, NODE, RUNS, USER_DATA, USER_DATA_LINE, Site
-from images import image
+from images import image, root_archive
 from server import ADDRESS, FIRMWARE_LINE, KERNEL_LINE, MAC
 from testbed.checks import check, check_contains
 from testbed.vm import suite
@@ -248,4 +248,4 @@ def own_reset(fixture: Fixture) -> None:
 if __name__ == "__main__":
     layouts = [grub, boot_partition, xfs, blscfg, systemd_boot, uki]
     fallbacks = [refused_kernel, unknown_variable, silent_system, killed_conductor, own_reset]
-    sys.exit(suite.main("kexec", __doc__, layouts + fallbacks, lambda lab, ramdisk: (lab, ramdisk)))
+    sys.exit(suite.main("kexec", __doc__, layouts + fallbacks, lambda lab, ramdisk: (lab, ramdisk), root_archive))

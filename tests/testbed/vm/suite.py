@@ -21,8 +21,12 @@ def main(
     description: str,
     scenarios: Sequence[Callable[[Fixture], None]],
     set_up: Callable[[Lab, Path], Fixture],
+    download: Callable[[], object] = lambda: None,
 ) -> int:
-    """Returns the exit status. `set_up` gets the lab, and the directory of the ramdisk."""
+    """Returns the exit status. `set_up` gets the lab, and the directory of the ramdisk.
+
+    A lab reaches no other network, so `download` runs before the first one.
+    """
     named = {it.__name__.replace("_", "-"): it for it in scenarios}
     parser = argparse.ArgumentParser(
         prog=f"tests/{suite}/run",
@@ -42,6 +46,7 @@ def main(
     with ramdisks, tempfile.TemporaryDirectory(prefix=f"bessemer-{suite}-") as temporary:
         directory = (arguments.keep or Path(temporary)).resolve()
         ramdisk = ramdisks.get(COMMON)
+        download()
         for name in arguments.scenarios or named:
             shutil.rmtree(directory / name, ignore_errors=True)
             start, result = time.monotonic(), "ok"
