@@ -8,7 +8,7 @@ from dataclasses import replace
 from . import power_sync
 from .disks import GIB, MIB
 from .machine import Machine, Running
-from .oracle import expect_roots
+from .oracle import expect_roots, harmless_roots
 from .ports import SERVICE_VLANS
 from .services import IDLE_SECONDS
 from .steps import Step
@@ -140,6 +140,7 @@ def _repair(world: World, step: Step) -> Iterator[Machine]:
     machine.has_changed_disks |= "disk" in step.action
     for order in orders:
         order.must_succeed = False
+        order.harmless |= harmless_roots(machine, order.node)
         if order.writes and order.writes.roots is not None:
             roots = expect_roots(machine, order.node, order.verb, order.hint, order.writes.roots) or frozenset()
             order.writes = replace(order.writes, roots=order.writes.roots | roots)

@@ -143,16 +143,27 @@ class Order:
     has_operation: bool = True
     replaces: Deployment | None = None
     written: set[str] = field(default_factory=set)
+    # The disks that it may write even if the protected disk is missing.
+    harmless: frozenset[str] = frozenset()
 
     def may_write(self, machine: Machine, disk: Disk) -> bool:
+        is_root = bool(self.writes and (self.writes.roots is None or disk.serial in self.writes.roots))
         # ironic-python-agent does not look for missing disks.
         if self.node.protected_disk not in serials(machine) and not machine.equipment.has_python_agent:
-            return False
-        return self.may_erase or bool(self.writes and (self.writes.roots is None or disk.serial in self.writes.roots))
+            return is_root and disk.serial in self.harmless
+        return self.may_erase or is_root
 
 
 def serials(machine: Machine) -> set[str]:
     return {disk.serial for disk in machine.disks.values()}
+
+
+def harmless_roots(machine: Machine, node: Node) -> frozenset[str]:
+    """Returns the system's disk, and the blank disks that could replace it."""
+    if not node.system_disk:
+        return frozenset()
+    blank = (disk.serial for disk in machine.disks.values() if not disk.is_bootable())
+    return frozenset([node.system_disk.serial, *blank])
 
 
 def system_disk_after(machine: Machine, order: Order) -> SystemDisk | None:

@@ -11,6 +11,7 @@ from .oracle import (
     Rule,
     Violation,
     expect_roots,
+    harmless_roots,
     is_stopped_by_hold,
     serials,
 )
@@ -195,10 +196,13 @@ def expect(world: World, name: str, node: Node, request: Request, state: str = "
         drives = last.drives if request.drive is None else frozenset([request.drive])
         source = request.source if request.image else last.source
         order.writes, order.hint = Deployment(builds, roots, drives, source), request.hint
+        order.harmless = harmless_roots(machine, node)
         order.must_succeed &= bool(builds and roots and roots <= serials(machine) - {node.protected_disk})
         # For ironic-python-agent, a hint may be checked against the last inventory.
         order.must_succeed &= not (request.hint and machine.has_changed_disks and world.equipment.has_python_agent)
-    if order.writes or verb.erases:
+    system = node.system_disk
+    keeps_disk = name == "rebuild" and request.hint is None and system and system.serial in serials(machine)
+    if (order.writes and not keeps_disk) or verb.erases:
         order.must_succeed &= node.protected_disk in serials(machine)
     order.must_succeed &= not order.is_void and not (order.follows_origin and world.origin.is_missing)
     return order
