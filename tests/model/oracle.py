@@ -79,6 +79,8 @@ class Node:
     earlier: Deployment | None = None
     # Whether that rebuild certainly failed before it touched the machine.
     is_revertible: bool = False
+    # The acceptable config drives of that rebuild.
+    failed_drives: frozenset[str] = field(default=frozenset(), compare=False)
     # The description of a system whose adoption has failed.
     unadopted: Deployment | None = None
     # The kind and namespace of the manifest that has claimed it, and of all that may have.

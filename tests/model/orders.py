@@ -40,6 +40,8 @@ def give(world: World, step: Step) -> None:
         world.origin.gate.clear()
     request = build_request(world, step)
     order = expect(world, step.action, node, request)
+    if step.action == "deploy" and step["via"] == "rest" and node.earlier:
+        order = _as_retry(world, order, request)
     if step["stall"] == "boot":
         world.machine(node).stalls = True
     elif step["stall"] in STALLS and not world.orders_of(node):
@@ -205,6 +207,25 @@ def expect(world: World, name: str, node: Node, request: Request, state: str = "
     if (order.writes and not keeps_disk) or verb.erases:
         order.must_succeed &= node.protected_disk in serials(machine)
     order.must_succeed &= not order.is_void and not (order.follows_origin and world.origin.is_missing)
+    return order
+
+
+def _as_retry(world: World, deploy: Order, request: Request) -> Order:
+    """After a failed rebuild that left the system intact, the REST target `active` is a rebuild."""
+    node = deploy.node
+    if world.services.status(node.name).state != "deploy failed":
+        return deploy
+    order = expect(world, "rebuild", node, replace(request, hint=request.hint or None))
+    assert order.writes and deploy.writes
+    drives = deploy.writes.drives if request.drive else node.failed_drives
+    roots = order.writes.roots
+    if not node.is_revertible:
+        # The cluster may not know that the system is intact, and then deploys as usual.
+        order.must_succeed = False
+        order.is_void &= deploy.is_void
+        drives |= deploy.writes.drives
+        roots = None if roots is None else roots | (deploy.writes.roots or frozenset())
+    order.writes = replace(order.writes, drives=drives, roots=roots)
     return order
 
 

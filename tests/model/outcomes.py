@@ -30,6 +30,7 @@ def conclude(order: Order, status: Status, machine: Machine, origin: Origin, num
     else:
         if order.verb == "rebuild" and not order.written:
             node.earlier = node.earlier or order.replaces
+            node.failed_drives = order.writes.drives if order.writes else frozenset()
             lacks_image = order.follows_origin and (origin.is_missing or origin.has_stalled_request)
             is_intact = machine.running == Running.SYSTEM and not node.is_uncertain
             node.is_revertible = lacks_image and is_intact and status.state == "deploy failed"
