@@ -54,6 +54,8 @@ class Deployment:
     drives: frozenset[str] = frozenset([""])
     # None if the model does not know the URLs that the cluster has on record.
     source: Source | None = None
+    # Whether it is only a request, which has not succeeded.
+    is_unfinished: bool = field(default=False, compare=False)
 
 
 class SystemDisk(NamedTuple):

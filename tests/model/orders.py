@@ -192,7 +192,7 @@ def expect(world: World, name: str, node: Node, request: Request, state: str = "
     if name in WRITING_VERBS:
         # A rebuild with an image inherits from the last intact deployment, not from a failed one.
         intact = node.earlier if request.image and name == "rebuild" else None
-        last = intact or node.deployment or Deployment()
+        last = intact if intact and not intact.is_unfinished else node.deployment or Deployment()
         builds = request.builds if request.image else last.builds
         roots = expect_roots(machine, node, name, request.hint, last.roots)
         drives = last.drives if request.drive is None else frozenset([request.drive])

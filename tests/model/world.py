@@ -115,7 +115,7 @@ class World:
             order.replaces = node.deployment
             last = node.deployment or Deployment()
             node.deployment = Deployment(
-                None, last.roots if order.hint is None else None, last.drives | order.writes.drives
+                None, last.roots if order.hint is None else None, last.drives | order.writes.drives, is_unfinished=True
             )
         elif order.verb == "undeploy" and node.deployment:
             node.deployment = replace(Deployment(), drives=node.deployment.drives | {""})
