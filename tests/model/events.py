@@ -58,10 +58,9 @@ def press_button(world: World, step: Step) -> None:
             # The manual's limit: the cluster cannot prevent this during a move or under fast track.
             is_moving = bool(world.orders_of(node)) or node.may_be_stranded
             machine.is_unguarded = is_moving or bool(machine.port and machine.port.native in SERVICE_VLANS)
-            machine.start()
             # A machine without an occupant may still be powered off by its idle limit.
-            machine.is_in_use &= node.deployment is not None
-            machine.is_in_use &= not world.equipment.forces_power or node.is_held
+            machine.may_be_stopped = node.deployment is None or (world.equipment.forces_power and not node.is_held)
+            machine.start()
         else:
             machine.stop_by_hand()
             machine.may_be_restarted &= not node.is_held

@@ -90,6 +90,8 @@ class Machine(System):
         self.bmc_starts: list[bool] = []
         # Whether it was powered off by hand, which forced power sync may undo.
         self.may_be_restarted = False
+        # Whether nobody relies on the system that this start leads to. A network boot reaches it later.
+        self.may_be_stopped = False
         # Whether the BMC reports no identity. The next start ends that.
         self.is_anonymous = False
         self.stalls = False
@@ -151,7 +153,7 @@ class Machine(System):
         if self._agent:
             self._agent.stop()
         self._agent, self.running, self.is_in_use = None, Running.OFF, False
-        self._is_tenants = self.is_unguarded = False
+        self._is_tenants = self.is_unguarded = self.may_be_stopped = False
 
     def power_on(self) -> None:
         if self.running == Running.OFF:
@@ -213,7 +215,8 @@ class Machine(System):
 
     def _boot_disk(self) -> None:
         if any(disk.is_bootable() for disk in self.disks.values()):
-            self.running, self.is_in_use = Running.SYSTEM, True
+            self.running = Running.SYSTEM
+            self.is_in_use |= not self.may_be_stopped
         else:
             self.running = Running.FIRMWARE
 
