@@ -22,5 +22,6 @@ mod portgroups;
 mod rest;
 mod restart;
 mod rollouts;
+mod staging;
 mod templates;
 mod upstream;

@@ -2,8 +2,12 @@
 //!
 //! The conductor repeats these checks when the work starts, with the image prepared.
 
+use bessemer_domain::machine::rules::network;
 use bessemer_domain::model::Problem;
-use bessemer_domain::model::node::{DeploymentSpec, HardwareType, ImageChecksum, Node};
+use bessemer_domain::model::ids::PlanId;
+use bessemer_domain::model::node::{
+    DeploymentSpec, HardwareType, ImageChecksum, Node, Plan, PlanKind,
+};
 use bessemer_domain::queries::disks::Destination;
 use bessemer_domain::queries::readiness::{self, Ramdisks};
 use bessemer_domain::{Details, FeatureLevel, Invalid, Reason, State};
@@ -12,6 +16,7 @@ use bessemer_wire::deployment::image_spec_to_proto;
 use bessemer_wire::machine::{image_boot_from_proto, ramdisks_from_proto};
 use bessemer_wire::{ApiError, boot_report, redact};
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use crate::operations::api::Api;
 
@@ -24,15 +29,17 @@ impl Api {
         spec: &DeploymentSpec,
         image: Option<&v1::Image>,
     ) -> Result<(), Problem> {
-        self.preflight_for(state, node, spec, image.map(|it| (it, &Destination::Inventory)))
+        let image = image.map(|it| (it, &Destination::Inventory));
+        self.preflight_for(state, node, spec, PlanKind::Deploy, image)
     }
 
-    /// [`Self::preflight`], with the disk that the image goes to.
+    /// [`Self::preflight`] for a deployment or a staging, with the disk that the image goes to.
     pub(crate) fn preflight_for(
         &self,
         state: &State,
         node: &Node,
         spec: &DeploymentSpec,
+        kind: PlanKind,
         image: Option<(&v1::Image, &Destination)>,
     ) -> Result<(), Problem> {
         if let Some((image, destination)) = image {
@@ -46,7 +53,7 @@ impl Api {
             .ramdisks(state, node)
             .filter(|_| state.feature_level() >= FeatureLevel::EXTENDS_DEPLOYMENTS);
         check_boot_report(state, node, spec, ramdisks)?;
-        bessemer_domain::machine::rules::network::check_deployment(state, node, spec)?;
+        check_networks(state, node, spec, kind)?;
         unless_unidentified(readiness::check_request(state, node, spec, ramdisks))
     }
 
@@ -83,6 +90,20 @@ impl Api {
         let conditions = self.conditions.lock().expect("nothing panics while it holds the lock");
         let condition = conditions.of(&state.owner(node)?.to_string(), Instant::now())?;
         condition.ramdisks.map(ramdisks_from_proto)
+    }
+}
+
+/// Staging uses only the service and idle networks, so the node needs no tenant's yet.
+pub(crate) fn check_networks(
+    state: &State,
+    node: &Node,
+    spec: &DeploymentSpec,
+    kind: PlanKind,
+) -> Result<(), Problem> {
+    if kind == PlanKind::Stage {
+        network::check_plan(state, node, &Plan::stage(PlanId::new(Uuid::nil())))
+    } else {
+        network::check_deployment(state, node, spec)
     }
 }
 

@@ -1,9 +1,8 @@
 //! The operations that give a node a deployment.
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::machine::rules::network;
 use bessemer_domain::machine::rules::tenancy::Derivation;
-use bessemer_domain::model::node::{DeploymentSpec, Node, ProvisionState};
+use bessemer_domain::model::node::{DeploymentSpec, Node, PlanKind, ProvisionState};
 use bessemer_domain::model::order::{Content, Part, Terms};
 use bessemer_domain::model::site::settings::AUTOMATIC_LESSEE;
 use bessemer_domain::queries::access::check_instance;
@@ -20,7 +19,7 @@ use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::deployment::network_data;
 use crate::operations::deployment::pipeline::{Pinned, Purpose};
-use crate::operations::deployment::preflight::refusal;
+use crate::operations::deployment::preflight::{check_networks, refusal};
 use crate::operations::deployment::rebuild::{
     DELETION_LEFT_OUT, Rebuild, names_deletion, reset_hidden_parts,
 };
@@ -263,6 +262,8 @@ impl Api {
             let mut after = state.clone();
             after.apply(&Caller::once(String::new()).command(trial)).0.ok().map(|_| after)
         };
+        let is_staging = matches!(body, CommandBody::StageImage { .. });
+        let kind = if is_staging { PlanKind::Stage } else { PlanKind::Deploy };
         // The new system may be another tenant's than the old one, and so have other networks.
         let check_ordered = |()| {
             let after =
@@ -270,10 +271,10 @@ impl Api {
             let Some(after) = &after.flatten() else { return Ok(()) };
             let Some(node) = after.node(node.id) else { return Ok(()) };
             check_installer_disk(after, node)?;
-            network::check_deployment(after, node, spec)
+            check_networks(after, node, spec, kind)
         };
         let destination = image.map(|_| destination(state, body, terms));
-        let checked = self.preflight_for(state, node, spec, image.zip(destination.as_ref()));
+        let checked = self.preflight_for(state, node, spec, kind, image.zip(destination.as_ref()));
         match checked.and_then(check_ordered) {
             // The ledger's own rejection, such as for a wrong state, comes first.
             Err(problem) if accepted().is_some() => Err(refusal(node, &problem)),
