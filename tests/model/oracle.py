@@ -77,6 +77,8 @@ class Node:
     deployment: Deployment | None = None
     # Known from a write until an erasure, even if the disk has left the machine.
     system_disk: SystemDisk | None = field(default=None, compare=False)
+    # Whether the system on the disks was adopted, so that its disk is not on record.
+    is_adopted: bool = field(default=False, compare=False)
     # The deployment before a failed rebuild that left the disks alone.
     earlier: Deployment | None = None
     # Whether that rebuild certainly failed before it touched the machine.
@@ -163,11 +165,17 @@ def serials(machine: Machine) -> set[str]:
 
 
 def harmless_roots(machine: Machine, node: Node) -> frozenset[str]:
-    """Returns the system's disk, and the blank disks that could replace it."""
-    if not node.system_disk:
+    """Returns the system's disk, and the blank disks that could replace it.
+
+    An adopted system is on the only disk that can boot.
+    """
+    blank = frozenset(disk.serial for disk in machine.disks.values() if not disk.is_bootable())
+    if node.system_disk:
+        return blank | {node.system_disk.serial}
+    if not node.is_adopted:
         return frozenset()
-    blank = (disk.serial for disk in machine.disks.values() if not disk.is_bootable())
-    return frozenset([node.system_disk.serial, *blank])
+    bootable = frozenset(serials(machine)) - blank
+    return blank | bootable if len(bootable) == 1 else blank
 
 
 def system_disk_after(machine: Machine, order: Order) -> SystemDisk | None:

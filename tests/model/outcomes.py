@@ -22,7 +22,7 @@ def conclude(order: Order, status: Status, machine: Machine, origin: Origin, num
         machine.is_in_use = False
     if order.written:
         node.earlier = None
-        node.system_disk = oracle.system_disk_after(machine, order)
+        node.system_disk, node.is_adopted = oracle.system_disk_after(machine, order), False
     if has_succeeded:
         _check_success(order, machine, numbers)
     elif order.must_succeed:
@@ -51,7 +51,7 @@ def _check_success(order: Order, machine: Machine, numbers: Iterator[int]) -> No
         node.occupant, node.earlier, node.unadopted = next(numbers), None, None
         node.deployment = Deployment(source=order.source) if verb == "adopt" else None
     if verb == "adopt" or (order.may_erase and not order.writes):
-        node.system_disk = None
+        node.system_disk, node.is_adopted = None, verb == "adopt"
     if verb == "inspect":
         node.inspected = frozenset(oracle.serials(machine))
     if verb in ("deploy", "rebuild") and node.vlans and not node.needs_vlan:

@@ -81,7 +81,7 @@ const TWINS: World =
     World { name: "twin-volumes", sizes: [0, 0, 0, SMALL, SMALL], bmc: Bmc::WithoutWwns, ..PLAIN };
 
 #[rustfmt::skip]
-pub const WORLDS: [World; 25] = [
+pub const WORLDS: [World; 26] = [
     PLAIN,
     World { name: "no-list", bmc: Bmc::NoList, ..PLAIN },
     World { name: "equal", sizes: EQUAL, ..PLAIN },
@@ -97,6 +97,7 @@ pub const WORLDS: [World; 25] = [
     ADOPTED,
     World { name: "adopted-by-name", hint: Hint::KernelName, bmc: Bmc::NoList, ..ADOPTED },
     World { name: "adopted-equal", sizes: EQUAL, hint: Hint::AnySize, cleans: true, ..ADOPTED },
+    World { name: "adopted-protected", sizes: [LARGE, SMALL, 0, 0, 0], protection: Protection::Serial, ..ADOPTED },
     RAID,
     World { name: "raid-no-list", bmc: Bmc::NoList, ..RAID },
     World { name: "raid-storage", cleans: false, ..RAID },

@@ -6,7 +6,7 @@ use super::identity::{Recognized, has_similar_size, id_hint, is_volume, recogniz
 use super::root::{lasting, only, preferred, usable};
 use super::{Location, Selector, Shortfall, Source, Survey, SurveyedDisk};
 use crate::model::disks::{Hints, root_candidates, selected};
-use crate::model::node::Disk;
+use crate::model::node::{Disk, DiskPolicy};
 
 /// The disk of the system that was last put on a machine. The names are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,9 +70,22 @@ impl Home {
     /// The index of the disk in a survey that lacks the `missing` disks.
     #[must_use]
     pub fn find(&self, survey: &Survey, missing: &[Disk], shortfall: &Shortfall) -> Option<usize> {
+        self.find_with_policy(survey, missing, shortfall, &DiskPolicy::default())
+    }
+
+    /// [`Self::find`], given that no deployment has chosen a disk that `policy` protects.
+    pub(super) fn find_with_policy(
+        &self,
+        survey: &Survey,
+        missing: &[Disk],
+        shortfall: &Shortfall,
+        policy: &DiskPolicy,
+    ) -> Option<usize> {
         match &self.place {
             Place::Disk(disk) => find_recorded(disk, survey, missing),
-            Place::Unknown(writer) => self.find_by_contents(*writer, survey, missing, shortfall),
+            Place::Unknown(writer) => {
+                self.find_by_contents(*writer, survey, missing, shortfall, policy)
+            }
         }
     }
 
@@ -96,6 +109,7 @@ impl Home {
         survey: &Survey,
         missing: &[Disk],
         shortfall: &Shortfall,
+        policy: &DiskPolicy,
     ) -> Option<usize> {
         let disks = &survey.disks;
         let matching = |hints: &Hints| {
@@ -130,7 +144,9 @@ impl Home {
         // Only the BMC knows the size of a disk that reports no capacity.
         let has_sizes =
             survey.dead_disks().count() <= failed.iter().filter(|it| it.size_bytes > 0).count();
-        let gone = [missing, &failed].concat();
+        let mut gone = [missing, &failed].concat();
+        // A protection by size can match any disk whose size is unknown.
+        gone.retain(|it| it.size_bytes == 0 || !policy.skips(it));
         let is_certain = has_sizes && !may_be_elsewhere(&disks[found], hints, &gone, shortfall);
         (is_only_choice && is_certain).then_some(found)
     }

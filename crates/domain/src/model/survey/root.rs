@@ -145,7 +145,8 @@ pub(super) fn choose(
         survey.source == Source::Agent || it.place != Place::Unknown(Writer::External)
     });
     let shortfall = Shortfall::of(survey, &request.missing, rules);
-    let found = home.and_then(|it| it.find(survey, &request.missing, &shortfall));
+    let found = home
+        .and_then(|it| it.find_with_policy(survey, &request.missing, &shortfall, &rules.policy));
     let found = found.filter(|it| !survey.is_member(&survey.disks[*it].disk));
     let stays = found.filter(|it| request.home_to_keep().is_some() && !flags.is_protected[*it]);
     let choice = Choice::new(survey, flags, request, erases);

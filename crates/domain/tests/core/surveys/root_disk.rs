@@ -236,6 +236,22 @@ fn adopted_system_is_not_left_for_the_replacement_of_a_data_disk() {
 }
 
 #[test]
+fn adopted_system_was_not_on_a_protected_disk_that_is_gone() {
+    let own = system("sda", 16, "SYS");
+    let rules = protecting("serial", "DATA");
+    let earlier = survey(vec![own.clone(), data("sdb", 8, "DATA")]);
+    for now in [vec![own.clone()], vec![own.clone(), blank("sdb", 8, "NEW")]] {
+        let known = seen_in_turn([earlier.clone(), survey(now)]);
+        let request = with(adopted(&[]), |it| it.missing = known.missing);
+        let plan = deploying(&known.survey, &rules, request);
+        assert_eq!((plan.root, plan.refusal), (Some(0), None));
+    }
+    let failed = [with(drive("DATA", 8), |it| it.kind = MediumKind::FailedDrive)];
+    let plan = deploying(&listing(&failed, [own]), &rules, adopted(&[]));
+    assert_eq!((plan.root, plan.refusal), (Some(0), None));
+}
+
+#[test]
 fn survivor_is_not_taken_for_a_dead_or_replaced_root_disk() {
     let dead = with(blank("sda", 0, "SYS"), |it| it.access = Access::NoCapacity);
     let disks = [dead, holding(disk("sdb", 16, "DATA"), |_| {})];
