@@ -79,7 +79,7 @@ class Node:
     system_disk: SystemDisk | None = field(default=None, compare=False)
     # Whether the system on the disks was adopted, so that its disk is not on record.
     is_adopted: bool = field(default=False, compare=False)
-    # The deployment before a failed rebuild that left the disks alone.
+    # The deployment before a failed rebuild or undeployment that left the disks alone.
     earlier: Deployment | None = None
     # Whether that rebuild certainly failed before it touched the machine.
     is_revertible: bool = False

@@ -68,7 +68,7 @@ def reach(world: World, node: Node, states: tuple[str, ...]) -> bool:
 
 
 def return_to_earlier(world: World, node: Node) -> None:
-    """Judges an accepted `abort` of a failed rebuild. An untouched system must keep running."""
+    """Judges an accepted `abort` of a failed rebuild or undeployment. An untouched system must keep running."""
     world.begin(Order("abort", node, must_succeed=False, may_cut_power=not node.is_revertible))
     world.settle(node)
     # A restore cancels rebuilds whose end the model has not seen.

@@ -34,6 +34,9 @@ def conclude(order: Order, status: Status, machine: Machine, origin: Origin, num
             lacks_image = order.follows_origin and (origin.is_missing or origin.has_stalled_request)
             is_intact = machine.running == Running.SYSTEM and not node.is_uncertain
             node.is_revertible = lacks_image and is_intact and status.state == "deploy failed"
+        is_before_cleaning = order.verb == "undeploy" and status.state == "error" and not order.written
+        if is_before_cleaning and order.replaces and not order.replaces.is_unfinished:
+            node.earlier = node.earlier or order.replaces
         if order.verb in ("deploy", "rebuild") and not order.is_superseded:
             # The next attempt may write the same bytes.
             for disk in machine.disks.values():

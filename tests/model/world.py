@@ -118,7 +118,8 @@ class World:
                 None, last.roots if order.hint is None else None, last.drives | order.writes.drives, is_unfinished=True
             )
         elif order.verb == "undeploy" and node.deployment:
-            node.deployment = replace(Deployment(), drives=node.deployment.drives | {""})
+            order.replaces = node.deployment
+            node.deployment = Deployment(drives=node.deployment.drives | {""}, is_unfinished=True)
 
     def proceed(self) -> None:
         """Ends all stalls, and waits for all orders."""
