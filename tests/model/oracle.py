@@ -179,11 +179,14 @@ def harmless_roots(machine: Machine, node: Node) -> frozenset[str]:
 
 
 def system_disk_after(machine: Machine, order: Order) -> SystemDisk | None:
-    """Returns the disk on which an order that has changed disks has left a system."""
+    """Returns the disk on which an order that has changed disks has left a system, or a staged image."""
     last = order.node.system_disk
+    if order.verb == "stage" and order.hint:
+        return last
     hint = last.hint if last and order.hint is None else order.hint or {}
-    written = (disk for disk in machine.disks.values() if disk.serial in order.written and disk.is_bootable())
-    return next((SystemDisk(disk.serial, disk.size, hint) for disk in written), None)
+    written = (disk for disk in machine.disks.values() if disk.serial in order.written)
+    kept = (disk for disk in written if disk.is_bootable() or order.verb == "stage")
+    return next((SystemDisk(disk.serial, disk.size, hint) for disk in kept), None)
 
 
 def expect_roots(
@@ -194,6 +197,8 @@ def expect_roots(
         return keep_root(machine, node, node.system_disk) if last and node.system_disk else last
     if verb == "rebuild" and not hint and last:
         return choose_root_again(machine, node, last)
+    if verb != "rebuild" and not hint and node.system_disk:
+        return keep_root(machine, node, node.system_disk._replace(hint={}))
     return choose_root(machine, node, hint)
 
 
