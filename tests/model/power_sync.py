@@ -14,8 +14,8 @@ def is_polled(world: World, node: Node) -> bool:
     """Whether power sync reads the power state of the node's own machine."""
     if not world.equipment.sync or world.orders_of(node) or (node.is_held and node.has_held_work):
         return False
-    is_own = world.addresses[node.address].system.board == node.board
-    return is_own and world.services.status(node.name).state not in UNPOLLED_STATES
+    # Nothing is recorded while the BMC reports no identity.
+    return world.is_reachable(node) and world.services.status(node.name).state not in UNPOLLED_STATES
 
 
 def settle(world: World) -> None:
@@ -36,11 +36,10 @@ def settle(world: World) -> None:
 
 def is_forced(world: World, node: Node) -> bool:
     """Whether power sync must undo a press of the power button."""
-    machine = world.machine(node)
     if not world.equipment.forces_power or node.is_held or not is_polled(world, node):
         return False
-    # Only a confirmed machine is powered off, and an idle agent's machine is left to its timeout.
-    return not node.has_fast_track and (machine.is_on() or not machine.is_anonymous)
+    # An idle agent's machine is left to its timeout.
+    return not node.has_fast_track
 
 
 def check_forced(world: World, node: Node, is_on: bool) -> None:
