@@ -113,6 +113,7 @@ def backup(world: World, _step: Step) -> None:
         saved, state = world.backup.nodes[node.name], world.services.status(node.name).state
         saved.has_held_work = bool(world.orders_of(node)) or (node.is_held and node.has_held_work)
         saved.is_unverified = state == "available" or (node.is_held and node.is_unverified)
+        saved.was_port_moved = world.machines[node.name].was_port_moved
 
 
 def restore(world: World, _step: Step) -> None:

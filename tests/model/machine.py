@@ -107,6 +107,8 @@ class Machine(System):
         self.has_lost_agent = False
         # Whether a restore has happened since its last power request and the last call for its port.
         self.is_port_forgotten = False
+        # Whether the cluster has a record of a call for its port.
+        self.was_port_moved = False
         self.install_board()
         # By role, in the order of their slots.
         self.disks: dict[str, Disk] = {}

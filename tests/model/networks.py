@@ -62,7 +62,7 @@ def forget_port(world: World, node: Node) -> None:
     machine = world.machines[node.name]
     if machine.port:
         machine.connect(replace(machine.port, tagged=machine.port.tagged & node.vlans))
-        machine.is_port_forgotten = True
+        machine.is_port_forgotten, machine.was_port_moved = True, node.was_port_moved
     if node.deployment:
         # By releasing the node, the operator confirms that the backup's tenant has the machine.
         machine.tenant_vlans |= node.vlans

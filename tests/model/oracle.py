@@ -100,6 +100,8 @@ class Node:
     # While it is held: whether the backup has an unfinished order, or has the node as `available`.
     has_held_work: bool = False
     is_unverified: bool = False
+    # Whether the backup has settings for its port.
+    was_port_moved: bool = field(default=False, compare=False)
     # Whether `instance_info` describes the deployment.
     is_described: bool = False
     # After a failure or a restore, the cluster may not know what the machine runs.

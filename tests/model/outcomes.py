@@ -63,7 +63,7 @@ def _check_success(order: Order, machine: Machine, numbers: Iterator[int]) -> No
         node.deployment, node.is_uncertain = oracle.check_deployment(machine, order, order.writes), False
     if not order.must_succeed:
         return
-    machine.is_port_forgotten &= not verb.startswith("power")
+    machine.is_port_forgotten &= not (verb.startswith("power") and machine.was_port_moved)
     if order.may_erase:
         oracle.check_erased(machine, node)
     elif verb in ("adopt", "unrescue", "service") and not node.is_uncertain:

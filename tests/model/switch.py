@@ -42,6 +42,7 @@ class Call:
         with self.machine.lock:
             if port := self.machine.port:
                 self.machine.connect(self._update(port) if self.method == "update_port" else self._reset(port))
+                self.machine.was_port_moved = True
 
     def _update(self, port: Port) -> Port:
         """Adds to a trunk, and removes no tagged VLAN."""
