@@ -160,7 +160,8 @@ impl Watch {
             let identified =
                 async { self.gate.bmc(id, Epoch(node.epoch()))?.is_identified().await };
             match identified.await {
-                Ok(true) => {}
+                // The identity can take seconds, in which the address may lead to another machine.
+                Ok(true) => seen = power_of(self, &node).await.map_err(|it| it.to_string()),
                 Ok(false) => return,
                 Err(error) => seen = Err(error.to_string()),
             }

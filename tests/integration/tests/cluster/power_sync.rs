@@ -5,7 +5,7 @@ use std::time::Duration;
 use bessemer_proto::v1::{CreateNodeRequest, GetStatusRequest, NodeSpec, NodeStatus, PowerState};
 use bessemer_testkit::redfish::{Mishap, Mishaps, RedfishBmc, RedfishSimulator, SYSTEM};
 use bessemer_testkit::{Cluster, Options, prost_struct, verb, wait_for};
-use serde_json::json;
+use serde_json::{Value, json};
 
 const CONFIG: &str =
     "[power_sync]\ninterval_seconds = 1\ntries = 2\nrecovery_seconds = 1\nforce = false\n";
@@ -101,4 +101,31 @@ async fn records_external_power_changes_and_faults_while_bmc_is_unreachable() {
     .unwrap();
     let status = until(&cluster, "power that is on again", |status| status.power_state == on).await;
     assert_ne!(status.target_power_state, off);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reading_from_before_the_identity_was_confirmed_is_not_recorded() {
+    let options = Options { conductor_config: CONFIG.to_owned(), ..Options::site() };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let bmc = RedfishSimulator::start(1).unwrap().bmcs()[0].clone();
+    let serial = json!("SN0001");
+    bmc.bend(SYSTEM, "/UUID", Value::Null);
+    bmc.bend(SYSTEM, "/SerialNumber", serial.clone());
+    managed(&cluster, &bmc).await;
+    let reads = || bmc.service().requests.iter().filter(|line| line.ends_with(SYSTEM)).count();
+    let await_reads = async |count: usize| {
+        let goal = reads() + count;
+        let check = async || if reads() >= goal { Ok(()) } else { Err(reads().to_string()) };
+        wait_for("more readings", LIMIT, check).await.unwrap();
+    };
+    let version = cluster.node("m1").await.unwrap().version;
+
+    // The address leads to a running machine without an identity, until the conductor asks again.
+    bmc.bend(SYSTEM, "/SerialNumber", Value::Null);
+    bmc.bend(SYSTEM, "/PowerState", json!("On"));
+    await_reads(2).await;
+    bmc.bend(SYSTEM, "/PowerState", json!("Off"));
+    bmc.bend(SYSTEM, "/SerialNumber", serial);
+    await_reads(6).await;
+    assert_eq!(cluster.node("m1").await.unwrap().version, version);
 }
