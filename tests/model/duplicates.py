@@ -23,7 +23,9 @@ def duplicate(world: World, step: Step) -> None:
         world.tally["duplicate", "refused"] += 1
         return
     url, checksum = world.origin.source(f"build-{world.origin.last_build}")
-    verbs = ["manage", *(["provide"] if step["verb"] == "deploy" else []), step["verb"]]
+    # A duplicate by address alone may switch the power of a machine without a system.
+    may_switch = is_sled and step["verb"].startswith("power") and not node.deployment
+    verbs = ["manage", *(["provide"] if step["verb"] == "deploy" else []), "" if may_switch else step["verb"]]
     for verb in filter(None, verbs):
         options = [f"--image={url}", f"--checksum={checksum}"] if verb == "deploy" else []
         world.services.command("node", *verb.split("-"), spare, *options)
