@@ -44,6 +44,9 @@ def lease(world: World, step: Step) -> None:
         # The owner's system takes its VLANs along to a lessee, and stays its own under a new owner.
         node.served = before if step["field"] else project
         node.users = frozenset([node.served])
+    elif node.deployment and node.users == {""} and step["field"] and not node.lessee:
+        # It also stays its own if it has failed, or was deployed on other VLANs.
+        node.users = frozenset([before])
     node.owner, node.lessee = (project, node.lessee) if step["field"] else (node.owner, project)
     if node.vlans and node.project != before:
         node.needs_vlan = True
