@@ -89,6 +89,9 @@ def accept_machine(world: World, step: Step) -> None:
         # Accepting a BMC without an identity would turn the comparison off.
         board, machine.is_anonymous = machine.board, False
         is_new = all(other.board != board for other in world.records.nodes.values())
+        if world.equipment.bmc == "sled" and not is_new and board != node.board:
+            # Without a UUID, the cluster cannot tell that the machine is another node's.
+            return
         reply = world.services.command("node", "accept-machine", node.name)
         if is_new and not reply.is_accepted:
             # The idle limit's power request may have been pending.
