@@ -120,6 +120,15 @@ impl Machine {
         (0..SLOTS).any(|it| self.generations[it] > u8::from(self.visible().contains(&it)))
     }
 
+    /// Whether a medium is gone that no `serial` has protected.
+    pub(super) fn has_lost_unprotected_medium(&self, world: &World) -> bool {
+        let visible = self.visible();
+        (0..SLOTS).any(|slot| {
+            let lost = self.generations[slot] - u8::from(visible.contains(&slot));
+            lost > u8::from(world.protection == Protection::Serial && slot == 1)
+        })
+    }
+
     pub(super) fn at(&self, slot: usize) -> Medium {
         self.slots[slot].expect("the slot is filled")
     }

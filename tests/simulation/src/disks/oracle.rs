@@ -5,7 +5,7 @@
 
 use super::machine::{Content, DATA_VOLUME, Machine, ROOT_VOLUME};
 use super::report::{is_listed, serial, volume_name};
-use super::world::{Bmc, Hint, Protection, SMALL, World};
+use super::world::{Bmc, Hint, LARGE, Protection, SMALL, World};
 
 pub(super) type Verdict = Result<(), &'static str>;
 
@@ -126,7 +126,18 @@ impl Oracle<'_> {
         // The kernel name may have meant a disk that has left, and a boot loader proves nothing.
         let follows_name =
             machine.is_adopted && self.world.hint == Hint::KernelName && machine.has_lost_medium();
-        require(own.is_none_or(|it| it.0 == slot) || follows_name, "the system leaves its disk")
+        let is_replacement =
+            self.may_have_lost_adopted_disk() && machine.at(slot).content == Content::Blank;
+        let stays = own.is_none_or(|it| it.0 == slot);
+        require(stays || follows_name || is_replacement, "the system leaves its disk")
+    }
+
+    /// Whether Ironic's rule may have put an adopted system on a smaller disk that has left.
+    fn may_have_lost_adopted_disk(&self) -> bool {
+        let Self { world, machine } = *self;
+        machine.is_adopted
+            && machine.system().is_some_and(|it| it.1.gib == LARGE)
+            && machine.has_lost_unprotected_medium(world)
     }
 
     pub(super) fn not_written(&self, order: &[usize], named: Option<usize>) -> Verdict {
@@ -138,6 +149,7 @@ impl Oracle<'_> {
         // Ironic does not protect controller volumes, and does not check a protection for typos.
         let is_doubtful = self.is_protection_unclear()
             && (!machine.had_system || self.world.protection == Protection::VolumeName);
+        let is_doubtful = is_doubtful || self.may_have_lost_adopted_disk();
         let succeeds = self.choice_of_ironic(order, named).is_some_and(is_lossless);
         require(!(succeeds && self.is_whole()) || is_doubtful, "a deployment is refused needlessly")
     }
