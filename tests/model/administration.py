@@ -92,6 +92,12 @@ def accept_machine(world: World, step: Step) -> None:
         if world.equipment.bmc == "sled" and not is_new and board != node.board:
             # Without a UUID, the cluster cannot tell that the machine is another node's.
             return
+        if is_new and world.equipment.forces_power:
+            # Power sync brings the accepted machine into the node's recorded state.
+            is_on_record = world.services.power(node.name) == "power on"
+            with machine.lock:
+                machine.may_be_restarted |= is_on_record and not machine.is_on()
+                machine.is_in_use &= is_on_record
         reply = world.services.command("node", "accept-machine", node.name)
         if is_new and not reply.is_accepted:
             # The idle limit's power request may have been pending.
