@@ -29,7 +29,6 @@ const NAMED: usize = 20;
 
 const RUNBOOK: &str = "CUSTOM_BASELINE";
 
-#[derive(Default)]
 struct Cluster {
     state: State,
     commands: u128,
@@ -82,7 +81,7 @@ fn runbook() -> Result<TemplateSpec> {
 }
 
 fn fleet(conductor: &ConductorId, incarnation: Incarnation) -> Result<Cluster> {
-    let mut cluster = Cluster::default();
+    let mut cluster = Cluster { state: State::initial(), commands: 0 };
     let cluster_id = ClusterId::new(Uuid::nil());
     let feature_level = FeatureLevel::SUPPORTED;
     cluster.apply(CommandBody::InitialiseCluster { cluster_id, feature_level })?;

@@ -43,7 +43,7 @@ pub(crate) struct ViewWriter {
 
 impl ViewWriter {
     pub(crate) fn new() -> (Self, View) {
-        let state = Arc::<RwLock<State>>::default();
+        let state = Arc::new(RwLock::new(State::initial()));
         let (sender, reached) = watch::channel(Progress::default());
         let view = View { state: Arc::clone(&state), reached };
         (Self { state, reached: sender }, view)

@@ -129,7 +129,7 @@ mod tests {
                 feature_level: FeatureLevel::default(),
             },
         );
-        State::default().apply(&command).1.remove(0)
+        State::initial().apply(&command).1.remove(0)
     }
 
     #[test]

@@ -92,7 +92,7 @@ impl Release {
     /// # Errors
     /// The first difference.
     pub fn compare(&mut self, inputs: &[String]) -> Result<Vec<String>, Error> {
-        let mut transcript = Transcript::default();
+        let mut transcript = Transcript::new(bessemer_domain::State::initial());
         let mut digests = Vec::new();
         for (number, input) in inputs.iter().enumerate() {
             self.input.write_all(format!("{input}\n").as_bytes())?;

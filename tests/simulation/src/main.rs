@@ -45,6 +45,9 @@ enum Mode {
         /// The work of several projects, with the invariants of isolation.
         #[arg(long)]
         tenants: bool,
+        /// Shorter sequences of both kinds, in which every copy of a node must equal its original.
+        #[arg(long, conflicts_with = "tenants")]
+        copies: bool,
     },
     /// Visit every state of a few small machines, with the rules for disks. It uses no seeds.
     Disks {
@@ -99,14 +102,14 @@ fn main() -> ExitCode {
             }
             Ok(())
         }),
-        Some(Mode::Search { keep_going: true, tenants }) => {
-            count_violations(first, count, *tenants)
+        Some(Mode::Search { keep_going: true, tenants, copies }) => {
+            count_violations(first, count, |seed| sequence(seed, *tenants, *copies))
         }
-        Some(Mode::Search { keep_going: false, tenants }) => {
+        Some(Mode::Search { keep_going: false, tenants, copies }) => {
             let total = Mutex::new(Coverage::default());
             let passed = for_each_seed(first, count, |seed| {
                 let mut coverage = Coverage::default();
-                let checked = sequence(seed, *tenants).check(&mut coverage);
+                let checked = sequence(seed, *tenants, *copies).check(&mut coverage);
                 commands.fetch_add(coverage.commands(), Ordering::Relaxed);
                 total.lock().expect("nothing panics while it holds the lock").add(&coverage);
                 checked
@@ -175,15 +178,19 @@ fn search_disks(changes: u8, names: &[String]) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-const fn sequence(seed: u64, tenants: bool) -> Sequence {
-    if tenants { Sequence::of_tenants(seed, FeatureLevel::SUPPORTED) } else { Sequence::new(seed) }
+const fn sequence(seed: u64, tenants: bool, copies: bool) -> Sequence {
+    match (tenants, copies) {
+        (_, true) => Sequence::of_copies(seed),
+        (true, false) => Sequence::of_tenants(seed, FeatureLevel::SUPPORTED),
+        (false, false) => Sequence::new(seed),
+    }
 }
 
 /// Prints each kind of violation with its first seed. Returns whether there is none.
-fn count_violations(first: u64, count: u64, tenants: bool) -> bool {
+fn count_violations(first: u64, count: u64, sequence: impl Fn(u64) -> Sequence) -> bool {
     let mut kinds = BTreeMap::new();
     for seed in first..first + count {
-        for violation in sequence(seed, tenants).violations() {
+        for violation in sequence(seed).violations() {
             kinds.entry(violation).or_insert((0, seed)).0 += 1;
         }
     }

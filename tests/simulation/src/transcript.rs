@@ -15,8 +15,9 @@ pub const RESTORE: &str = "restore ";
 pub const RESTORER: &str = "restore";
 
 /// A core that is fed with lines.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Transcript {
+    initial: State,
     state: State,
 }
 
@@ -27,6 +28,12 @@ pub fn encode(state: &State) -> Vec<u8> {
 }
 
 impl Transcript {
+    /// `initial` is the state before the first event.
+    #[must_use]
+    pub fn new(initial: State) -> Self {
+        Self { state: initial.clone(), initial }
+    }
+
     /// The outcome, the bytes of each event, and the stored state, separated by tabs.
     ///
     /// # Errors
@@ -35,7 +42,7 @@ impl Transcript {
         let mut line = Vec::new();
         let mut events = Vec::new();
         if input == NEW {
-            self.state = State::default();
+            self.state = self.initial.clone();
         } else if input == RESTART {
             self.state = serde_json::from_slice(&encode(&self.state))?;
         } else if let Some(restore) = input.strip_prefix(RESTORE) {

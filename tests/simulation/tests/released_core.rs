@@ -20,7 +20,7 @@ fn frozen_sequences_of_level_7_give_the_same_outcomes_events_and_states() {
 fn replay(sample: &str) -> usize {
     let packed = std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(sample)).unwrap();
     let sample = String::from_utf8(zstd::decode_all(packed.as_slice()).unwrap()).unwrap();
-    let mut transcript = Transcript::default();
+    let mut transcript = Transcript::new(bessemer_domain::State::initial());
     for (number, line) in sample.lines().enumerate() {
         let (expected, input) = line.split_once(' ').unwrap();
         assert_eq!(

@@ -27,7 +27,7 @@ pub(crate) struct Replay {
 impl Replay {
     /// Verifies and folds the history, and prints the nodes. Contacts no cluster.
     pub(super) fn run(self, session: &Session) -> Result<(), Failure> {
-        let mut state = State::default();
+        let mut state = State::initial();
         let chain = history::of_file(&self.file, self.at_revision, |chain, event| {
             if let Some(dropped) = chain.dropped() {
                 return Err(Failure::refused(format!(

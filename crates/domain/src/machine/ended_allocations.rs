@@ -62,7 +62,7 @@ mod tests {
     fn only_the_oldest_generated_ids_lose_their_sequence() {
         let generated = |time| Builder::from_unix_timestamp_millis(time, &[0; 10]).into_uuid();
         let ids = (0..=GENERATED_IDS_MAX as u64).map(generated).chain([Uuid::nil()]);
-        let mut state = State::default();
+        let mut state = State::initial();
         state.forget_allocations(&ids.map(|id| (id.into(), 2)).collect::<Vec<_>>());
         let versions = [generated(0), generated(1), Uuid::nil()]
             .map(|id| state.version_of(&Subject::Allocation(id.into())));

@@ -26,6 +26,6 @@ pub use self::event::{Event, EventRecord, SealedEvent, Subject};
 pub use self::operations::Operations;
 pub use self::outcome::{Accepted, Outcome};
 
-pub use self::record::{BootSettings, Hold, StoredParts};
+pub use self::record::{BootSettings, Hold, NodeRecord, StoredParts};
 pub use self::resources::Resources;
 pub use self::state::{Change, Gap, Restored, State, Tip};

@@ -26,7 +26,8 @@ pub struct Delta {
     pub forgotten: Vec<Subject>,
     /// Indexes of the events whose subjects stay in the share or were created in it.
     pub events: Vec<usize>,
-    /// Subjects that existed before and have entered the share.
+    /// Subjects that are sent whole: those that existed before and have entered the share, and
+    /// nodes whose records were converted.
     pub gained: Vec<Subject>,
 }
 
@@ -110,6 +111,14 @@ pub fn deltas(
     if moves_ring(subjects) {
         for subject in after.subjects().filter(|subject| !receivers.contains_key(subject)) {
             compare(&subject);
+        }
+    }
+    // The conversion to a higher level reads subjects that no share has, such as allocations.
+    if before.feature_level() != after.feature_level() {
+        for subject in after.nodes().map(|node| Subject::Node(node.id)) {
+            for index in followers.of(after, &subject) {
+                deltas[index].gained.push(subject.clone());
+            }
         }
     }
     for (event, subject) in subjects.iter().enumerate() {

@@ -35,7 +35,7 @@ fn without_operations<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<serde_jso
 }
 
 fn assert_events_give_frozen_state(scenario: &str) {
-    let mut state = State::default();
+    let mut state = State::initial();
     for line in read(scenario, "events.jsonl").lines() {
         let bytes = line.as_bytes().to_vec();
         let record = EventRecord::decode(&bytes).unwrap();
@@ -94,7 +94,7 @@ fn frozen_commands_give_the_frozen_events_and_state() {
         if std::env::var_os("BESSEMER_FREEZE").is_some_and(|wanted| wanted == name) {
             freeze(&file(name, ""), &scenario()).expect("only a new scenario can be frozen");
         }
-        let mut state = State::default();
+        let mut state = State::initial();
         let mut events = Vec::new();
         for line in read(name, "commands.jsonl").lines() {
             let command: Command = serde_json::from_str(line).unwrap();
@@ -136,7 +136,7 @@ fn provision_state_counts_are_correct_after_each_event_and_snapshot() {
         assert_eq!(state.provision_states().collect::<BTreeMap<_, u64>>(), counted);
     };
     for (name, scenario) in SCENARIOS {
-        let mut state = State::default();
+        let mut state = State::initial();
         for event in &scenario().history {
             state.evolve(event);
             check(&state);

@@ -20,7 +20,7 @@ fn replay_gives_the_outcomes_and_events_of_each_release() {
     // The text of a rejection may be reworded.
     let without_text = |outcome: Outcome| outcome.map_err(|it| std::mem::discriminant(&it));
     for scenario in ["rejected_at_level_4", "rejected_at_level_5"] {
-        let mut state = State::default();
+        let mut state = State::initial();
         let mut events = String::new();
         let outcomes = read(scenario, "outcomes.jsonl");
         let mut outcomes = outcomes.lines().map(|line| serde_json::from_str(line).unwrap());
@@ -36,7 +36,7 @@ fn replay_gives_the_outcomes_and_events_of_each_release() {
 
 #[test]
 fn loosened_rules_apply_only_from_their_level() {
-    let mut state = State::default();
+    let mut state = State::initial();
     let mut checked = 0;
     for command in commands("rejected_at_level_4") {
         if command.actor == "needs-level-5" {

@@ -512,7 +512,7 @@ fn replaying_history_rebuilds_the_state() {
     let mut world = World::available();
     deploy(&mut world);
     world.settle();
-    let mut replayed = State::default();
+    let mut replayed = State::initial();
     for event in &world.history {
         assert_eq!(event.hash, replayed.tip().hash.chain(&event.bytes));
         replayed.evolve(event);

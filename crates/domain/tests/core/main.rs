@@ -39,6 +39,7 @@ mod node_record;
 mod observe_only;
 mod occupants;
 mod orders;
+mod past;
 mod plans;
 mod portgroups;
 mod ports;

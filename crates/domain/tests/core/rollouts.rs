@@ -508,7 +508,7 @@ proptest! {
             _ => None,
         }).collect();
         prop_assert_eq!(begun.iter().collect::<BTreeSet<_>>().len(), begun.len());
-        let mut replayed = State::default();
+        let mut replayed = State::initial();
         world.history.iter().for_each(|event| replayed.evolve(event));
         prop_assert_eq!(replayed.rollout(id(1)), world.state.rollout(id(1)));
         let stored = serde_json::to_string(&world.state).unwrap();

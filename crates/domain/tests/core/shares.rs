@@ -26,8 +26,8 @@ fn followers() -> Vec<Follower> {
 /// received.
 fn follow(history: &[SealedEvent], step: usize) -> Vec<usize> {
     let followers = followers();
-    let mut whole = State::default();
-    let mut shares = vec![State::default(); followers.len()];
+    let mut whole = State::initial();
+    let mut shares = vec![State::initial(); followers.len()];
     let mut received = vec![0; followers.len()];
     for events in history.chunks(step) {
         let before = whole.clone();
@@ -39,7 +39,7 @@ fn follow(history: &[SealedEvent], step: usize) -> Vec<usize> {
             let change = Change {
                 forgotten: &delta.forgotten,
                 events: delta.events.iter().map(|index| &events[*index].record),
-                gained: Some(&whole.part(delta.gained)),
+                gained: Some(&sent(&whole.part(delta.gained))),
                 tip: whole.tip(),
             };
             shares[index].advance(change, |_, _| {}).unwrap();
@@ -48,6 +48,10 @@ fn follow(history: &[SealedEvent], step: usize) -> Vec<usize> {
         }
     }
     received
+}
+
+fn sent(state: &State) -> State {
+    State::decode(&serde_json::to_vec(state).unwrap()).unwrap()
 }
 
 fn check(whole: &State, share: &State, follower: &Follower) {
@@ -62,6 +66,9 @@ fn check(whole: &State, share: &State, follower: &Follower) {
         "{follower:?} at {:?}",
         whole.tip()
     );
+    for id in share.nodes().map(|node| node.id) {
+        assert_eq!(share.record(id), whole.record(id).map(|it| it.without_hashes()).as_ref());
+    }
     let Some(conductor) = whole.conductor(&follower.conductor) else { return };
     let work = |state: &State, id| {
         let effect =
@@ -162,9 +169,9 @@ fn advance_detects_missing_event() {
         gained: None,
         tip: world.state.tip(),
     };
-    let mut share = State::default();
+    let mut share = State::initial();
     assert!(share.advance(change, |_, _| {}).is_err());
-    assert_eq!(share.tip(), State::default().tip());
+    assert_eq!(share.tip(), State::initial().tip());
 }
 
 pub(crate) fn ended_allocations() -> World {

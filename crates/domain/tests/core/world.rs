@@ -35,7 +35,7 @@ impl World {
     /// A cluster with one conductor and one node, `n1`.
     pub(crate) fn new() -> Self {
         let mut world = Self {
-            state: State::default(),
+            state: State::initial(),
             history: Vec::new(),
             commands: Vec::new(),
             subject: node_id(),

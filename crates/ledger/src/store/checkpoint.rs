@@ -127,7 +127,7 @@ mod tests {
     fn index_that_names_a_replaced_snapshot_is_rebuilt() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
-        let write = || store.write_snapshot(&State::default(), SnapshotMeta::default()).unwrap();
+        let write = || store.write_snapshot(&State::initial(), SnapshotMeta::default()).unwrap();
         let (first, second) = (write(), write());
         snapshot::index(store.tree(), &first.record).unwrap();
         drop(store);

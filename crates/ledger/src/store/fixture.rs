@@ -12,7 +12,7 @@ pub(super) const CACHE_BYTES: u64 = 1 << 20;
 
 /// A history's first events, one in each microsecond, and the state that they lead to.
 pub(super) fn history(count: u64) -> (State, Vec<StoredEvent>) {
-    let mut state = State::default();
+    let mut state = State::initial();
     let restoration = RestorationId::new(Uuid::nil());
     let events = (1..=count)
         .map(|n| {

@@ -119,10 +119,13 @@ mod tests {
         let conductor = Subject::Conductor(ConductorId::try_new("c").unwrap());
         let registered = Event::ConductorRegistered { registration };
         let newest = Event::FeatureLevelRaised { to: FeatureLevel(1) };
-        State::of_subjects([
-            &event(minute(10), conductor, registered),
-            &event(now, Subject::Cluster, newest),
-        ])
+        let mut state = State::initial();
+        for record in
+            [event(minute(10), conductor, registered), event(now, Subject::Cluster, newest)]
+        {
+            state.evolve_subject(&record, bessemer_domain::EventHash::default());
+        }
+        state
     }
 
     /// A conductor's report of its backlog, with both times in minutes on its own clock.
@@ -149,7 +152,7 @@ mod tests {
         assert_eq!(until(said(99, Some(10))), None, "it has never caught up");
         assert_eq!(until(said(11, None)), None, "it may not have looked yet");
         assert_eq!(until(HeartbeatCache::default()), None, "it is silent");
-        assert_eq!(published_until(&State::default(), &said(99, None), minute(99)), None);
+        assert_eq!(published_until(&State::initial(), &said(99, None), minute(99)), None);
     }
 
     #[test]

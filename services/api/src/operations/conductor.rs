@@ -344,7 +344,7 @@ mod tests {
 
     #[test]
     fn feature_level_waits_for_the_oldest_online_conductor() {
-        let (mut state, mut heard) = (State::default(), HeartbeatCache::default());
+        let (mut state, mut heard) = (State::initial(), HeartbeatCache::default());
         assert_eq!(level_of_conductors(&state, &heard), FeatureLevel::SUPPORTED);
         let registration = Box::new(Registration {
             incarnation: Incarnation::new(Uuid::nil()),

@@ -139,7 +139,6 @@ struct Subscriber {
 }
 
 /// The subscribers, and the state that all of them have been sent.
-#[derive(Default)]
 struct Router {
     state: State,
     followers: Vec<Follower>,
@@ -149,7 +148,8 @@ struct Router {
 /// Serves subscriptions until the ledger stops.
 pub(crate) async fn route(ledger: Ledger, mut subscriptions: mpsc::Receiver<Subscription>) {
     let mut tips = ledger.applied();
-    let mut router = Router::default();
+    let mut router =
+        Router { state: State::initial(), followers: Vec::new(), subscribers: Vec::new() };
     loop {
         let revision = router.state.tip().revision;
         let is_any_behind =
@@ -176,7 +176,7 @@ pub(crate) async fn route(ledger: Ledger, mut subscriptions: mpsc::Receiver<Subs
             answer.send(router.state.clone()).ok();
         }
         if router.subscribers.is_empty() {
-            router.state = State::default();
+            router.state = State::initial();
         }
         if reached > 1 {
             sleep(PAUSE_PER_CONDUCTOR * (reached - 1)).await;
@@ -231,7 +231,9 @@ async fn changes(
     if count > EVENTS_PER_ROUND_MAX {
         return Err(RoundError::TooMany { count });
     }
-    if count <= EVENTS_INLINE_MAX && before.conductors().eq(after.conductors()) {
+    let visits_all_nodes = !before.conductors().eq(after.conductors())
+        || before.feature_level() != after.feature_level();
+    if count <= EVENTS_INLINE_MAX && !visits_all_nodes {
         return compute(ledger, &before, after, followers);
     }
     let (ledger, after, followers) = (ledger.clone(), after.clone(), followers.to_vec());

@@ -319,7 +319,7 @@ mod tests {
         let mut followers = Followers {
             follower: Follower { conductor: ConductorId::try_new("c").unwrap(), publishes: true },
             is_whole: Arc::default(),
-            state: watch::Sender::default(),
+            state: watch::Sender::new(State::initial()),
             changes,
             notices,
             has_missed: false,

@@ -257,7 +257,7 @@ fn assemble(
     let progress = ProgressBoard::default();
 
     let (proposals, send_proposals) = Proposals::new(Arc::clone(&members), &id);
-    let (state_sender, state) = watch::channel(State::default());
+    let (state_sender, state) = watch::channel(State::initial());
     let (lease_sender, lease) = watch::channel(OwnLease::default());
     let cluster = Cluster {
         own: Arc::new(Identity { id: id.clone(), incarnation: Incarnation::new(Uuid::new_v4()) }),

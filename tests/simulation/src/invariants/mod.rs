@@ -1,6 +1,7 @@
 //! The invariants, one in each file, and the hooks through which the simulation checks them.
 
 pub(crate) mod allocations_are_whole;
+pub(crate) mod copies_agree;
 pub(crate) mod deployed_as_asked;
 pub(crate) mod failures_have_a_cause;
 pub(crate) mod history_is_whole;

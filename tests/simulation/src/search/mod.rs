@@ -52,6 +52,9 @@ pub struct Sequence {
     pub highest_level: FeatureLevel,
     /// The level from which the invariants on orders must hold.
     pub orders_level: FeatureLevel,
+    /// Whether every copy of a node is compared with its original after each command. That is
+    /// slow.
+    pub compares_copies: bool,
     /// A deliberate defect in the model.
     pub sabotage: Option<Sabotage>,
 }
@@ -62,8 +65,8 @@ pub struct Sequence {
 pub struct Counterexample {
     /// The seed of the original sequence.
     pub seed: u64,
-    /// The kinds of actions in that sequence.
-    pub mix: Mix,
+    /// The option of `scripts/simulate search` that gives this kind of sequence.
+    option: &'static str,
     /// The name of the invariant.
     pub invariant: &'static str,
     /// The observation that contradicts it.
@@ -90,6 +93,7 @@ impl Sequence {
             },
             orders_level: FeatureLevel::RECORDS_SYSTEMS,
             highest_level: FeatureLevel::SUPPORTED,
+            compares_copies: false,
             sabotage: None,
         }
     }
@@ -106,6 +110,17 @@ impl Sequence {
             orders_level: FeatureLevel(u32::MAX),
             ..Self::new(seed)
         }
+    }
+
+    /// A sequence that compares the copies of nodes. Of three seeds, one has several projects.
+    #[must_use]
+    pub const fn of_copies(seed: u64) -> Self {
+        let sequence = if seed % 3 == 2 {
+            Self::of_tenants(seed, FeatureLevel::SUPPORTED)
+        } else {
+            Self::new(seed)
+        };
+        Self { actions: 400, compares_copies: true, ..sequence }
     }
 
     /// Runs the sequence, and adds what it reaches to `coverage`.
@@ -133,7 +148,11 @@ impl Sequence {
             message: violation.what,
             actions: shortest.len(),
             trace: run.trace.unwrap_or_default(),
-            mix: self.mix,
+            option: match self.mix {
+                _ if self.compares_copies => " --copies",
+                Mix::Tenants => " --tenants",
+                Mix::All => "",
+            },
         })
     }
 
@@ -179,10 +198,9 @@ fn first_violation(run: &mut Run, actions: &[Action]) -> Option<(usize, Violatio
 
 impl fmt::Display for Counterexample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, mix, invariant, message, actions, trace } = self;
+        let Self { seed, option, invariant, message, actions, trace } = self;
         trace.iter().try_for_each(|line| writeln!(f, "{line}"))?;
         writeln!(f, "seed {seed} broke `{invariant}` in {actions} actions: {message}")?;
-        let flag = if *mix == Mix::Tenants { " --tenants" } else { "" };
-        write!(f, "replay: ./scripts/simulate search{flag} --first {seed} --seeds 1")
+        write!(f, "replay: ./scripts/simulate search{option} --first {seed} --seeds 1")
     }
 }

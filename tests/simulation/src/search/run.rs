@@ -16,6 +16,7 @@ use super::fleet::{MACHINES, Machine, SLOTS};
 use super::generate::{self, Action};
 use super::oracle::Oracle;
 use crate::Sabotage;
+use crate::invariants::copies_agree::CopiesAgree;
 use crate::invariants::{Verdict, Violation};
 use crate::transcript;
 
@@ -65,6 +66,7 @@ pub(super) struct Run {
     pub(super) slot: usize,
     pub(super) now: Timestamp,
     history: Vec<SealedEvent>,
+    copies: Option<CopiesAgree>,
     last_command: Option<Command>,
     /// Readable lines, if they are wanted.
     pub(super) trace: Option<Vec<String>>,
@@ -76,7 +78,7 @@ impl Run {
     pub(super) fn new(sequence: &Sequence) -> Self {
         Self {
             sequence: *sequence,
-            state: State::default(),
+            state: State::initial(),
             machines: (0..MACHINES).map(Machine::new).collect(),
             oracle: Oracle::new(sequence.orders_level),
             coverage: Coverage::default(),
@@ -84,6 +86,7 @@ impl Run {
             slot: 0,
             now: START,
             history: Vec::new(),
+            copies: sequence.compares_copies.then(CopiesAgree::new),
             last_command: None,
             trace: None,
             inputs: None,
@@ -150,9 +153,18 @@ impl Run {
         if outcome.is_ok() {
             self.oracle.accepted(&command.body, &events, &before, &self.state, &self.machines);
         }
-        self.history.extend(events);
+        self.record_events(events);
         self.last_command = Some(command);
         outcome.is_ok()
+    }
+
+    fn record_events(&mut self, events: Vec<SealedEvent>) {
+        if let Some(Err(violation)) =
+            self.copies.as_mut().map(|it| it.applied(&self.state, &events))
+        {
+            self.oracle.fail(violation);
+        }
+        self.history.extend(events);
     }
 
     /// Sends the last command again, as a client does after a timeout.
@@ -191,12 +203,12 @@ impl Run {
         self.note(|| "the cluster is restored".to_owned());
         let events = self.state.restore(id, at, transcript::RESTORER);
         self.oracle.systems.restored(&self.state);
-        self.history.extend(events);
+        self.record_events(events);
     }
 
     /// Checks that the events alone lead to the same state.
     pub(super) fn check_replay(&self) -> Verdict {
-        let mut replayed = State::default();
+        let mut replayed = State::initial();
         self.history.iter().for_each(|event| replayed.evolve(event));
         let stored = |state: &State| {
             let mut json = json!(state);

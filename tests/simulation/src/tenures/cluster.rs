@@ -62,7 +62,7 @@ impl Cluster {
     /// A cluster whose node is `available`.
     pub(super) fn new(world: Kind, feature_level: FeatureLevel, without: Option<Rule>) -> Self {
         let mut cluster =
-            Self { state: State::default(), events: Vec::new(), without, commands: 100 };
+            Self { state: State::initial(), events: Vec::new(), without, commands: 100 };
         let registration = Box::new(Registration {
             incarnation: INCARNATION,
             conductor_group: String::new(),

@@ -38,10 +38,7 @@ impl State {
             self.tip.revision.next(),
             "events must be folded in order"
         );
-        self.now = self.now.max(sealed.record.at);
-        self.fold_operations(&sealed.record);
-        self.fold_firmware(&sealed.record);
-        self.fold(&sealed.record, Some(sealed.hash));
+        self.evolve_subject(&sealed.record, sealed.hash);
         self.tip = Tip { revision: sealed.record.revision, hash: sealed.hash };
     }
 
@@ -68,18 +65,16 @@ impl State {
         sealed
     }
 
-    /// Builds a read-only state of some subjects. `records` must hold each subject's events in
-    /// order, from its first. The result has no other subjects and no tip.
-    pub fn of_subjects<'a>(records: impl IntoIterator<Item = &'a EventRecord>) -> Self {
-        let mut state = Self::default();
-        for record in records {
-            state.now = state.now.max(record.at);
-            state.fold(record, None);
-        }
-        state
+    /// Folds an event into a read-only state that has only some subjects, and so no tip. A
+    /// subject's events must come in order, from its first.
+    pub fn evolve_subject(&mut self, record: &EventRecord, hash: EventHash) {
+        self.now = self.now.max(record.at);
+        self.fold_operations(record);
+        self.fold_firmware(record);
+        self.fold(record, hash);
     }
 
-    pub(crate) fn fold(&mut self, record: &EventRecord, hash: Option<EventHash>) {
+    pub(crate) fn fold(&mut self, record: &EventRecord, hash: EventHash) {
         match &record.subject {
             Subject::Cluster => self.fold_cluster(record),
             Subject::Node(id) => self.fold_node(*id, record, hash),
@@ -185,7 +180,7 @@ impl State {
         self.cluster_version = record.sequence;
     }
 
-    fn fold_node(&mut self, id: NodeId, record: &EventRecord, hash: Option<EventHash>) {
+    fn fold_node(&mut self, id: NodeId, record: &EventRecord, hash: EventHash) {
         let is_observe_only = if let Event::NodeUpdated { spec, .. } = &record.event {
             self.is_observe_only(spec)
         } else {

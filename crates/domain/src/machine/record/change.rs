@@ -9,8 +9,8 @@ use crate::model::{EventHash, FeatureLevel, Timestamp};
 
 pub(crate) struct NodeChange<'a> {
     pub(crate) record: &'a EventRecord,
-    /// `None` if the event is folded without its place in the hash chain.
-    pub(crate) hash: Option<EventHash>,
+    /// Zero in a conductor's share, which receives events without their hashes.
+    pub(crate) hash: EventHash,
     pub(crate) level: FeatureLevel,
     /// Whether the node is `observe_only` once the event is folded.
     pub(crate) is_observe_only: bool,
@@ -23,17 +23,6 @@ impl<'a> NodeChange<'a> {
 
     pub(crate) const fn at(&self) -> Timestamp {
         self.record.at
-    }
-
-    /// False only in a state that was built from some subjects' events, without the cluster's.
-    pub(crate) fn is_known_at_its_level(&self) -> bool {
-        self.level >= FeatureLevel::BINDS_ORDERS
-            || !matches!(
-                self.event(),
-                Event::DeploymentReverted {}
-                    | Event::ImageDigestRecorded { .. }
-                    | Event::MachineAccepted { .. }
-            )
     }
 
     /// The node's provision state once the event is folded.

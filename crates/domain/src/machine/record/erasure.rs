@@ -16,11 +16,7 @@ pub(crate) struct Erasures {
 impl Erasures {
     pub(super) fn fold(&mut self, change: &NodeChange<'_>) {
         match change.event() {
-            Event::ErasureRecorded { .. } => {
-                if let Some(hash) = change.hash {
-                    self.last = change.record.erase_report(hash);
-                }
-            }
+            Event::ErasureRecorded { .. } => self.last = change.record.erase_report(change.hash),
             Event::ProvisionStateChanged {
                 trigger: Trigger::Verb(Verb::Provide | Verb::Clean | Verb::Undeploy),
                 ..

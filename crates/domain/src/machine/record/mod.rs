@@ -51,10 +51,16 @@ pub(crate) use self::work::StepProgress;
 
 /// Everything that is recorded about a node.
 #[derive(Debug, Clone)]
-pub(crate) struct NodeRecord {
+pub struct NodeRecord {
     pub(crate) node: Arc<Node>,
     /// `None` while all parts are empty, as they are for a node that was only enrolled.
     parts: Option<Arc<Parts>>,
+}
+
+impl PartialEq for NodeRecord {
+    fn eq(&self, other: &Self) -> bool {
+        self.node == other.node && self.parts() == other.parts()
+    }
 }
 
 impl NodeRecord {
@@ -119,10 +125,8 @@ impl NodeRecord {
         let mut parts = self.parts.take().map(Arc::unwrap_or_clone).unwrap_or_default();
         parts.released_view.take();
         let node = Arc::make_mut(&mut self.node);
-        if change.is_known_at_its_level() {
-            parts.fold(node, change);
-            parts.network.shrink();
-        }
+        parts.fold(node, change);
+        parts.network.shrink();
         node.version = change.record.sequence;
         node.updated_at = change.record.at;
         // The members of earlier versions have no parts, and all members must have the same state.
@@ -173,7 +177,8 @@ impl NodeRecord {
     }
 
     /// A copy for a conductor, which receives events without their hashes.
-    pub(crate) fn without_hashes(&self) -> Self {
+    #[must_use]
+    pub fn without_hashes(&self) -> Self {
         let mut copy = self.clone();
         if let Some(parts) = copy.parts.as_mut().filter(|parts| parts.erasure.last.is_some()) {
             let parts = Arc::make_mut(parts);

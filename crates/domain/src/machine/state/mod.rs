@@ -53,7 +53,9 @@ pub struct Restored {
 }
 
 /// The cluster's replicated state. Cloning is cheap: maps are persistent and shared.
-#[derive(Debug, Clone, Default)]
+///
+/// It has no default, because its feature level decides how its nodes are folded and decoded.
+#[derive(Debug, Clone)]
 pub struct State {
     pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) cluster_version: u64,
@@ -105,6 +107,55 @@ pub struct State {
 }
 
 impl State {
+    /// The state before the first event of a history. That event sets the feature level.
+    #[must_use]
+    pub fn initial() -> Self {
+        Self::empty(FeatureLevel(0))
+    }
+
+    /// A state without subjects, at this feature level.
+    #[must_use]
+    pub fn empty(feature_level: FeatureLevel) -> Self {
+        Self {
+            cluster_id: None,
+            cluster_version: 0,
+            feature_level,
+            cleaning: CleaningPolicy::default(),
+            restored: None,
+            tip: Tip::default(),
+            now: Timestamp::default(),
+            records: OrdMap::new(),
+            deleted_nodes: OrdMap::new(),
+            http_urls: OrdMap::new(),
+            automated_clean: None,
+            rollout_terms: OrdMap::new(),
+            rollout_turns: OrdMap::new(),
+            ports: Resources::default(),
+            portgroups: Resources::default(),
+            volume_targets: Resources::default(),
+            volume_connectors: Resources::default(),
+            chassis: Resources::default(),
+            conductors: OrdMap::new(),
+            forgotten_conductors: OrdMap::new(),
+            publishers: OrdMap::new(),
+            site: Arc::default(),
+            allocations: OrdMap::new(),
+            allocation_groups: OrdMap::new(),
+            allocation_expiries: OrdMap::new(),
+            deleted_allocations: OrdMap::new(),
+            forgotten_allocations: OrdMap::new(),
+            templates: Resources::default(),
+            inspection_rules: Resources::default(),
+            rollouts: OrdMap::new(),
+            forgotten_rollouts: OrdMap::new(),
+            operations: Operations::default(),
+            firmware: FirmwareStore::default(),
+            outcomes: Outcomes::default(),
+            outcomes_forgotten_upto: None,
+            indexes: Indexes::default(),
+        }
+    }
+
     /// Decodes a state from JSON. Unlike a direct serde call, this is compiled only once, not in
     /// each calling crate.
     ///
@@ -112,6 +163,13 @@ impl State {
     /// If the bytes are not a state that this version knows.
     pub fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(json)
+    }
+
+    /// Everything that is recorded about a node, so that a copy of the state can be compared with
+    /// its original.
+    #[must_use]
+    pub fn record(&self, node: NodeId) -> Option<&NodeRecord> {
+        self.records.get(&node)
     }
 
     /// A subject's event count, even if it was deleted; 0 if it never existed.

@@ -31,10 +31,10 @@ pub struct Gap {
 }
 
 impl State {
-    /// A state with only these subjects.
+    /// A state with only these subjects. It has the feature level even without the cluster.
     #[must_use]
     pub fn part(&self, subjects: impl IntoIterator<Item = Subject>) -> Self {
-        let mut part = Self { tip: self.tip, now: self.now, ..Self::default() };
+        let mut part = Self { tip: self.tip, now: self.now, ..Self::empty(self.feature_level) };
         part.copy_all(self, subjects);
         part
     }
@@ -65,7 +65,7 @@ impl State {
         mut observe: impl FnMut(&Self, &EventRecord),
     ) -> Result<(), Gap> {
         if !change.forgotten.is_empty() {
-            self.copy_all(&Self::default(), change.forgotten.iter().cloned());
+            self.copy_all(&Self::empty(self.feature_level), change.forgotten.iter().cloned());
         }
         for record in change.events {
             let version = self.version_of(&record.subject);
@@ -79,7 +79,7 @@ impl State {
                 });
             }
             self.now = self.now.max(record.at);
-            self.fold(record, Some(EventHash::default()));
+            self.fold(record, EventHash::default());
             observe(self, record);
         }
         if let Some(gained) = change.gained {

@@ -176,7 +176,7 @@ fn level_may_rise_after_any_command() {
 
     // What the rules read after each command that follows the rise.
     let replay = |rise: usize| {
-        let mut state = State::default();
+        let mut state = State::initial();
         for command in commands[..rise].iter().chain([&raise]) {
             state.apply(command).0.unwrap();
         }

@@ -372,7 +372,9 @@ mod tests {
             command_id: CommandId::new(Uuid::nil()),
             event: Event::NodeCreated { name: None, spec: Arc::new(spec) },
         };
-        described_deployment(None, State::of_subjects([&created]).node(id).unwrap())
+        let mut state = State::empty(bessemer_domain::FeatureLevel::SUPPORTED);
+        state.evolve_subject(&created, bessemer_domain::EventHash::default());
+        described_deployment(None, state.node(id).unwrap())
     }
 
     #[test]

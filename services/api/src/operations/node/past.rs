@@ -3,7 +3,8 @@
 use bessemer_access::Who;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::ProvisionState;
-use bessemer_domain::{EventRecord, Invalid, Reason, Revision, State, Subject};
+use bessemer_domain::queries::past::{self, Hashed, History, Past};
+use bessemer_domain::{Invalid, Reason, Revision, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::{ApiError, Failure};
 
@@ -17,6 +18,16 @@ use crate::operations::reference::NodeReference;
 
 /// Events read from the store at once.
 const BATCH: usize = 1000;
+
+impl History for Api {
+    type Error = ApiError;
+
+    fn after(&self, subject: &Subject, sequence: u64) -> Result<Vec<Hashed>, ApiError> {
+        let page = self.ledger.subject_events_after(subject, sequence, BATCH);
+        let page = page.map_err(ledger_error::loading)?;
+        page.iter().map(|stored| Ok((filter::record(stored)?, stored.hash))).collect()
+    }
+}
 
 impl Api {
     /// The node with one of its operations. If later ones have changed the node, it is as that one
@@ -53,14 +64,9 @@ impl Api {
         operation: &v1::Operation,
     ) -> Result<Option<v1::Node>, ApiError> {
         let revision = Revision(operation.end_revision);
-        let mut records = Vec::new();
-        if !self.records_until(state, Subject::Node(node), revision, &mut records)? {
+        let Ok(Past { state: past, .. }) = past::of_node(self, state, node, revision)? else {
             return Ok(None);
-        }
-        // The folds depend on the feature level of their time.
-        self.records_until(state, Subject::Cluster, revision, &mut records)?;
-        records.sort_by_key(|record| record.revision);
-        let past = State::of_subjects(&records);
+        };
         let Some(node) = past.node(node) else { return Ok(None) };
         let mut message = self.node_to_proto(&past, &View::new(project, &past, node).node());
         let status = message.status.get_or_insert_default();
@@ -88,25 +94,13 @@ impl Api {
     ) -> Result<v1::Node, ApiError> {
         let revision = reached("at_revision", revision, state)?;
         let id = reference.id(state)?;
-        let mut records = Vec::new();
-        if !self.records_until(state, Subject::Node(id), revision, &mut records)? {
-            let what = format!("the first events of node {id}");
-            let first = self.ledger.dropped().revision.next().0;
-            return Err(Failure::EventsDropped { what, first }.into());
-        }
-        let mut knows_conductors = true;
-        for conductor in state.conductors() {
-            let subject = Subject::Conductor(conductor.id.clone());
-            knows_conductors &= self.records_until(state, subject, revision, &mut records)?;
-        }
-        if who.project().is_some() {
-            // The view depends on the feature level of the time.
-            self.records_until(state, Subject::Cluster, revision, &mut records)?;
-            records.sort_by_key(|record| record.revision);
-        }
-        let past = State::of_subjects(&records);
+        let Past { state: past, has_conductors, last_event } =
+            past::of_node(self, state, id, revision)?.map_err(|dropped| {
+                let first = self.ledger.dropped().revision.next().0;
+                Failure::EventsDropped { what: dropped.to_string(), first }
+            })?;
         let Some(node) = past.node(id) else {
-            return Err(self.absent(id, revision, &records)?);
+            return Err(self.absent(id, revision, last_event)?);
         };
         let is_of_earlier_owner =
             |now| View::new(who.project(), state, now).is_of_earlier_owner(revision);
@@ -126,40 +120,10 @@ impl Api {
             .into());
         }
         let mut message = self.node_to_proto(&past, &View::new(reader, &past, node).node());
-        if !knows_conductors && let Some(status) = &mut message.status {
+        if !has_conductors && let Some(status) = &mut message.status {
             (status.conductor, status.waiting_on) = (String::new(), None);
         }
         Ok(message)
-    }
-
-    /// Reads a subject's events up to a revision. Returns false and reads nothing if its first
-    /// event was deleted.
-    fn records_until(
-        &self,
-        state: &State,
-        subject: Subject,
-        revision: Revision,
-        records: &mut Vec<EventRecord>,
-    ) -> Result<bool, ApiError> {
-        let mut sequence = 0;
-        loop {
-            let batch = self.ledger.subject_events_after(&subject, sequence, BATCH);
-            let batch = batch.map_err(ledger_error::loading)?;
-            if batch.is_empty() {
-                return Ok(sequence >= state.version_of(&subject));
-            }
-            for stored in batch {
-                let record = filter::record(&stored)?;
-                if record.sequence != sequence + 1 {
-                    return Ok(false);
-                }
-                if stored.revision > revision {
-                    return Ok(true);
-                }
-                sequence = record.sequence;
-                records.push(record);
-            }
-        }
     }
 
     /// Why there is no such node at a revision.
@@ -167,12 +131,11 @@ impl Api {
         &self,
         id: NodeId,
         revision: Revision,
-        records: &[EventRecord],
+        deleted: Option<Revision>,
     ) -> Result<ApiError, ApiError> {
         let subject = Subject::Node(id);
-        let deleted = records.iter().rfind(|record| record.subject == subject);
         let reason = if let Some(deleted) = deleted {
-            format!("is after node {id} was deleted, at revision {}", deleted.revision)
+            format!("is after node {id} was deleted, at revision {deleted}")
         } else {
             let first = self.ledger.subject_events_after(&subject, 0, 1);
             match first.map_err(ledger_error::loading)?.first() {

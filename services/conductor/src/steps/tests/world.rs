@@ -44,7 +44,7 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(spec: NodeSpec) -> Arc<Self> {
         let world = Self {
-            state: watch::Sender::default(),
+            state: watch::Sender::new(State::initial()),
             interruption: Notify::new(),
             started: Instant::now(),
             log: Mutex::default(),
