@@ -20,6 +20,7 @@ GUIDE = REPOSITORY / "docs/guides/getting-started.md"
 # The host's addresses on the two networks of docs/examples/virtual-server, and the machine's.
 MACHINE_SIDE, BMC_SIDE, MACHINE = "10.0.7.5", "10.0.9.5", "10.0.7.100"
 MAC_ADDRESS = "52:54:00:12:34:56"
+SSH = "ssh", "-oBatchMode=yes", f"debian@{MACHINE}"
 SERVER = Path("/var/lib/virtual-server")
 SITE = Path("/etc/bessemer"), Path("/var/lib/bessemer")
 IMAGE_PORT = 8000
@@ -160,6 +161,9 @@ def deploy(reader: Reader) -> None:
     # Without a retry: after --wait-for-boot, the system must be up. The sample has the host name and the user data.
     output = reader.follow("ssh ", questions=1)
     check(output.splitlines()[-2:] == ["first", "Deployed by Bessemer"], "the host name or the user data is missing")
+    # The command exits with 1 after an error, and with 2 if cloud-init is degraded.
+    status = run(*SSH, "sudo cloud-init status --wait --long")
+    check("status: done" in status.splitlines(), f"cloud-init is not done:\n{status}")
     check_contains(run("bessemer", "node", "list", "--state", "active"), "first", "the list of active nodes")
 
 
@@ -185,7 +189,7 @@ def main(work: Path, package: Path, image: Path, sushy: Path, processes: Process
     enroll(reader)
     serve_image(processes, image)
     deploy(reader)
-    check_isolated(["ssh", "-oBatchMode=yes", f"debian@{MACHINE}", "sudo"], MACHINE_SIDE, BMC_SIDE)
+    check_isolated([*SSH, "sudo"], MACHINE_SIDE, BMC_SIDE)
     check(digest(SERVER / "data.raw") == data, "the protected disk has changed")
     reader.type("bessemer doctor")
 

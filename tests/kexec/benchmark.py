@@ -46,6 +46,7 @@ def measure(lab: Lab, ramdisk: Path, disk: Path, firmware_seconds: float, *, wit
     site.order("deploy", *site.deploy_options(disk), *(["--kexec"] if with_kexec else []))
     first_line, login = site.expect(KERNEL_LINE).at, site.log_in()
     site.wait_for_operation()
+    site.wait_for_cloud_init()
     boots = sum(it >= site.ordered_at for it in site.server.firmware_starts)
     check(boots == (0 if with_kexec else 1), f"the firmware started {boots} times: {site.steps()}")
     if with_kexec:

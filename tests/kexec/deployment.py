@@ -124,6 +124,11 @@ class Site(Cluster):
             time.sleep(0.5)
         return time.time()
 
+    def wait_for_cloud_init(self) -> None:
+        """Requires that cloud-init ends as `done`. It exits with 1 after an error, and 2 if degraded."""
+        status = self.ssh("sudo cloud-init status --wait --long")
+        check("status: done" in status.splitlines(), f"cloud-init is not done:\n{status}")
+
     def ssh(self, command: str) -> str:
         return output(self._ssh(command)).strip()
 

@@ -12,16 +12,22 @@ HERE = Path(__file__).resolve().parent
 CACHE = (TARGET / "kexec").resolve()
 ROOT_INPUTS = [HERE / "build-root"]
 IMAGE_INPUTS = [*ROOT_INPUTS, HERE / "build-image", HERE / "blscfg.cfg", REPOSITORY / "deploy/ramdisk/mkuki"]
+DEBIAN_12, DEBIAN_13 = "bookworm", "trixie"
 
 
-def root_archive() -> Path:
-    """Returns the files that all images share. Its first call needs a Debian mirror."""
-    return _cached("root.tar", ROOT_INPUTS, HERE / "build-root")
+def root_archive(release: str) -> Path:
+    """Returns the files that all images of a release share. Its first call needs a Debian mirror."""
+    return _cached(f"{release}.tar", ROOT_INPUTS, HERE / "build-root", release)
 
 
-def image(layout: str) -> Path:
+def build_root_archives() -> None:
+    for release in DEBIAN_12, DEBIAN_13:
+        root_archive(release)
+
+
+def image(layout: str, release: str = DEBIAN_12) -> Path:
     """Returns the image with a layout of `build-image`. Newer packages do not cause a build."""
-    return _cached(f"{layout}.qcow2", IMAGE_INPUTS, HERE / "build-image", root_archive(), layout)
+    return _cached(f"{release}-{layout}.qcow2", IMAGE_INPUTS, HERE / "build-image", root_archive(release), layout)
 
 
 def _cached(name: str, inputs: list[Path], *command: str | Path) -> Path:

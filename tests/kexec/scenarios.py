@@ -1,4 +1,7 @@
-"""Deploys Debian 12 with kexec, and judges by the console, the BMC's requests and an SSH login."""
+"""Deploys Debian with kexec, and judges by the console, the BMC's requests and an SSH login.
+
+The system is Debian 12, unless the scenario's name says otherwise.
+"""
 
 import json
 import re
@@ -7,7 +10,7 @@ import time
 from pathlib import Path
 
 from deployment import BOOT_ID, NODE, RUNS, USER_DATA, USER_DATA_LINE, Site
-from images import image, root_archive
+from images import DEBIAN_13, build_root_archives, image
 from server import ADDRESS, FIRMWARE_LINE, KERNEL_LINE, MAC
 from testbed.checks import check, check_contains
 from testbed.vm import suite
@@ -19,6 +22,8 @@ LOADER_OFFSET, KEXEC_LOADER = 0x210, "d0"
 # Without the boot hook, cloud-init gets from its network stage to the user data in about 15 s.
 HELD_SECONDS = 45
 SILENT_SECONDS = 120
+# From this version on, cloud-init's local stage reads the vendor data too, and requires a string.
+CURRENT_CLOUD_INIT = 24, 4
 # With DHCP, a system without a network would not reach cloud-init's network stage for two minutes.
 STATIC_NETWORK = {
     "links": [{"id": "lan", "type": "phy", "ethernet_mac_address": MAC}],
@@ -50,8 +55,7 @@ def check_loader(site: Site, *, is_kexec: bool) -> None:
 
 def check_user_data(site: Site, boot_id: str) -> None:
     """Waits for cloud-init. The user data must have run once, in the boot with this id."""
-    site.ssh("until [ -e /run/cloud-init/result.json ]; do sleep 1; done")
-    check_equal(json.loads(site.ssh("cat /run/cloud-init/result.json"))["v1"]["errors"], [], "cloud-init's errors")
+    site.wait_for_cloud_init()
     check_equal(site.ssh(f"cat {RUNS}").split(), [boot_id], "the boots in which the user data ran")
     # A power cut may lose the file's content, but not the console's.
     check_equal(len(site.server.lines(USER_DATA_LINE, site.ordered_at)), 1, "runs of the user data on the console")
@@ -111,6 +115,14 @@ def check_fallback(site: Site, reason: str, *, after_kexec: bool = False) -> Non
     else:
         check_records(site, [note], ["requested"])
     check_boots(site, firmware=1, kernels=2 if after_kexec else 1)
+
+
+def check_debian_13(site: Site) -> None:
+    check_equal(site.ssh(". /etc/os-release; echo $ID $VERSION_ID"), "debian 13", "the deployed system")
+    version = site.ssh("dpkg-query --show --showformat='${Version}' cloud-init")
+    print(f"  cloud-init {version}")
+    numbers = tuple(map(int, re.findall(r"\d+", version)))
+    check(numbers >= CURRENT_CLOUD_INIT, f"cloud-init {version} is older than {CURRENT_CLOUD_INIT}")
 
 
 def grub(fixture: Fixture) -> None:
@@ -175,6 +187,29 @@ def uki(fixture: Fixture) -> None:
     site = Site(*fixture)
     site.order("deploy", *site.deploy_options(disk), "--kexec")
     check_reboot(site, check_kexec(site, "debian.efi"))
+
+
+def debian_13_kexec(fixture: Fixture) -> None:
+    """A current cloud-init runs the boot hook of `--kexec`, and has no error after a reboot either."""
+    disk = image("grub", DEBIAN_13)
+    site = Site(*fixture)
+    site.order("deploy", *site.deploy_options(disk), "--kexec")
+    command_line = check_kexec(site, "/boot/vmlinuz-")
+    check_debian_13(site)
+    check_reboot(site, command_line)
+
+
+def debian_13_wait_for_boot(fixture: Fixture) -> None:
+    """A current cloud-init sends the report of `--wait-for-boot`, after a firmware boot."""
+    disk = image("grub", DEBIAN_13)
+    site = Site(*fixture)
+    site.order("deploy", *site.deploy_options(disk), "--wait-for-boot")
+    check(site.server.lines(USER_DATA_LINE, site.ordered_at), "the command ended before the user data ran")
+    check_equal(site.state(NODE), "active", "the node's state")
+    site.log_in()
+    check_debian_13(site)
+    check_user_data(site, site.ssh(f"cat {BOOT_ID}"))
+    check_boots(site, firmware=1, kernels=1)
 
 
 def refused_kernel(fixture: Fixture) -> None:
@@ -247,5 +282,7 @@ def own_reset(fixture: Fixture) -> None:
 
 if __name__ == "__main__":
     layouts = [grub, boot_partition, xfs, blscfg, systemd_boot, uki]
+    releases = [debian_13_kexec, debian_13_wait_for_boot]
     fallbacks = [refused_kernel, unknown_variable, silent_system, killed_conductor, own_reset]
-    sys.exit(suite.main("kexec", __doc__, layouts + fallbacks, lambda lab, ramdisk: (lab, ramdisk), root_archive))
+    scenarios = layouts + releases + fallbacks
+    sys.exit(suite.main("kexec", __doc__, scenarios, lambda lab, ramdisk: (lab, ramdisk), build_root_archives))
