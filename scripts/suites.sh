@@ -25,6 +25,7 @@ suite rust-gate gate nothing "Rust tests on real clusters, and slower unit tests
 suite compat gate programs "data and interfaces of the releases" "scripts/python-tests tests/compat"
 suite behaviour gate programs "the examples, exit codes and deployments of the releases" tests/compat/behaviour/run
 suite ordinary gate programs "a fleet's repairs, RAID and retirement, and a shared site's leases" "scripts/python-tests tests/ordinary -n 1"
+suite disturbed-sample gate programs "some of those jobs, with restarts and takeovers between their steps" "scripts/python-tests tests/ordinary -n 2 --dist=loadfile --disturbed --sample --seed=1"
 suite rustfmt gate nothing "formatting" "cargo fmt --all --check"
 suite lint gate nothing "ruff, mypy, shellcheck, cargo-deny and cargo-machete" scripts/lint
 # With a directory of its own, clippy does not hold the build lock of other suites.
@@ -48,6 +49,7 @@ suite package full-2 programs "Getting started, from the Debian package to SSH o
 suite simulation full-3 nothing "1,000 seeds of the simulation" scripts/simulate
 suite search full-3 nothing "1,000 random command sequences against a model of the machines" "scripts/simulate search"
 suite search-tenants full-3 nothing "1,000 such sequences among several projects" "scripts/simulate search --tenants"
+suite copies full-3 nothing "every copy of a node against its original, after each command of 200 runs" "scripts/simulate --copies --seeds 50 && scripts/simulate search --copies --seeds 150"
 suite search-disks full-3 nothing "every state of small machines, with the rules for disks" "scripts/simulate disks"
 suite search-tenures full-3 nothing "a bounded search of the rules for tenures: one node, three projects" scripts/search-tenures
 suite same-core full-3 nothing "the core against that of the last release, byte for byte" scripts/compare-core
@@ -117,6 +119,9 @@ suite compose full-15 programs "the cluster in containers, with faults; needs Do
 suite kexec full-16 programs "virtual machines: kexec into Debian, with each boot loader and layout" "tests/kexec/run grub boot-partition xfs blscfg systemd-boot uki"
 suite kexec-fallback full-16 programs "virtual machines: one firmware boot after a refused or silent kexec" "tests/kexec/run refused-kernel unknown-variable silent-system killed-conductor own-reset"
 
+# Ordinary jobs on a disturbed cluster.
+suite disturbed full-17 programs "all jobs of \`ordinary\`, with restarts and takeovers between their steps" "scripts/python-tests tests/ordinary -n 1 --disturbed"
+
 suite quick part nothing "the part of \`rust\` that needs no cluster and no other program" "scripts/rust-tests quick"
 suite firmware part programs "virtual machine: the deploy ISO by BIOS and UEFI" "tests/e2e-vm/run firmware"
 suite bios part programs "virtual machine: an MBR image" "tests/e2e-vm/run bios"
@@ -132,9 +137,9 @@ suite site part programs "hosts with systemd: growth, loss, upgrade and restore 
 
 list_suites() {
     local name
-    printf '%-15s %-8s %s\n' SUITE TIER TESTS
+    printf '%-16s %-8s %s\n' SUITE TIER TESTS
     for name in "${suites[@]}"; do
-        printf '%-15s %-8s %s\n' "$name" "${suite_tier[$name]}" "${suite_summary[$name]}"
+        printf '%-16s %-8s %s\n' "$name" "${suite_tier[$name]}" "${suite_summary[$name]}"
     done
 }
 

@@ -39,12 +39,13 @@ class Client:
 
     def request(self, method: str, path: str, body: object = None) -> Any:
         connection = self._connection
-        # An idle connection is readable once the member has closed it.
-        if connection.sock and select.select([connection.sock], [], [], 0)[0]:
-            connection.close()
-        connection.request(method, path, None if body is None else json.dumps(body), HEADERS)
-        response = connection.getresponse()
-        text = response.read().decode()
+        with self.fleet.rest_request():
+            # An idle connection is readable once the member has closed it.
+            if connection.sock and select.select([connection.sock], [], [], 0)[0]:
+                connection.close()
+            connection.request(method, path, None if body is None else json.dumps(body), HEADERS)
+            response = connection.getresponse()
+            text = response.read().decode()
         if response.status >= 300:
             raise (Refused if response.status < 500 else Failure)(f"{method} {path}: {response.status}: {text}")
         return json.loads(text or "null")

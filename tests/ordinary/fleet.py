@@ -1,21 +1,20 @@
 """The cluster that all jobs share, and the web server with their images."""
 
 import hashlib
-from http.client import HTTPSConnection
 from itertools import count
 
 from model.disks import image
 from model.server import serve
-from testbed.cluster import Cluster
 from testbed.web import Response
 
+from .cluster import JobCluster
 from .media import BUILDS
 
 IMAGES = {f"/{name}.raw": image(build) for name, build in BUILDS.items()}
 CHECKSUMS = {path: hashlib.sha256(data).hexdigest() for path, data in IMAGES.items()}
 
 
-class Fleet(Cluster):
+class Fleet(JobCluster):
     def launch(self) -> None:
         self.numbers = count(1)
         self.origin = serve(self, _respond)
@@ -26,19 +25,19 @@ class Fleet(Cluster):
         # The conductor replaces this placeholder with a machine's settings and boot token.
         placeholder = b"# bessemer: the network of this machine".ljust(8192, b"\n")
         (ramdisk / "bessemer-ramdisk.iso").write_bytes(bytes(1 << 16) + placeholder)
-        http = {"listen": self.address("conductor/http"), "ramdisk_dir": str(ramdisk), "insecure": True}
-        # The nodes of finished jobs have no BMC for power sync to read.
-        conductor = {"http": http, "power_sync": {"interval_seconds": 0}}
-        self.start_all(api={"conductor_lease_milliseconds": 60_000}, conductor=conductor)
+        super().launch()
+
+    def config(self, service: str) -> dict[str, object]:
+        config = super().config(service)
+        if service in self.conductors:
+            ramdisk = str(self.dir / "ramdisk")
+            config["http"] = {"listen": self.address(f"{service}/http"), "ramdisk_dir": ramdisk, "insecure": True}
+        return config
 
     def source(self, name: str) -> tuple[str, str]:
         """Returns an image's URL and checksum. The server has only `old` and `new`."""
         path = f"/{name}.raw"
         return self.origin + path, CHECKSUMS.get(path, "f" * 64)
-
-    def connect(self) -> HTTPSConnection:
-        """Returns a connection to the REST API. Reusing it saves a TLS handshake for each poll."""
-        return HTTPSConnection(self.address("api/http"), timeout=60, context=self._tls)
 
 
 def _respond(_method: str, path: str, _body: bytes) -> Response:

@@ -18,13 +18,14 @@ from testbed.checks import check
 from testbed.cluster import Cluster
 from testbed.redfish import ROOT, Bmc, Json, Reply, System, link
 
+from .rounds import Points
 from .storage import STORAGE, TASKS, Storage
 
 
 class Server(System):
-    def __init__(self, owner: ExitStack, cluster: Cluster, number: int) -> None:
+    def __init__(self, owner: ExitStack, cluster: Cluster, number: int, points: Points) -> None:
         super().__init__("Legacy")
-        self.name = f"server-{number}"
+        self.name, self.points = f"server-{number}", points
         self._cluster, self._number, self._parts = cluster, number, count(1)
         directory = cluster.dir / self.name
         directory.mkdir()
@@ -41,6 +42,8 @@ class Server(System):
         # The images that were on the disks when the machine booted from them.
         self.booted: set[str] = set()
         self.starts = 0
+        # Why a boot in the background has failed.
+        self.boot_error: Exception | None = None
         self.install_board()
         owner.callback(self.power_off)
         self.bmc = StorageBmc(owner, self, has_managers=True)
@@ -57,10 +60,11 @@ class Server(System):
         return identity | {"Storage": link(STORAGE)}
 
     def power_off(self) -> None:
-        super().power_off()
-        if self.agent:
-            self.agent.stop()
-        self.agent, self.booted = None, set()
+        with self.lock:
+            super().power_off()
+            if self.agent:
+                self.agent.stop()
+            self.agent, self.booted = None, set()
 
     def power_on(self) -> None:
         if self.is_on():
@@ -79,7 +83,21 @@ class Server(System):
         elif self.stall:
             self.stall.set()
         else:
-            self._start_agent(iso, {f"sd{ascii_lowercase[index]}": disk for index, disk in enumerate(visible)})
+            disks: dict[str, Disk] = {f"sd{ascii_lowercase[index]}": disk for index, disk in enumerate(visible)}
+            if self.points.is_disturbed:
+                threading.Thread(target=self._boot_disturbed, args=[self.starts, iso, disks], daemon=True).start()
+            else:
+                self._start_agent(iso, disks)
+
+    def _boot_disturbed(self, start: int, iso: str, disks: dict[str, Disk]) -> None:
+        """The disturbance comes between the power-on and the first read of the CD."""
+        try:
+            self.points.during_boot("the ramdisk")
+            with self.lock:
+                if self.is_on() and self.starts == start:
+                    self._start_agent(iso, disks)
+        except Exception as error:
+            self.boot_error = error
 
     def _start_agent(self, iso: str, disks: dict[str, Disk]) -> None:
         check(disks, "an agent without --disk would use the disks of this computer")
@@ -91,9 +109,12 @@ class Server(System):
             return
         shutil.rmtree(state, ignore_errors=True)
         state.mkdir()
-        if token := re.search(rb"token (\S+)", web.request("GET", iso).body):
+        medium = web.request("GET", iso)
+        check(medium.status == 200, f"{self.name} cannot read its CD: status {medium.status}: {medium.body[:300]!r}")
+        if token := re.search(rb"token (\S+)", medium.body):
             (state / "boot-token").write_bytes(token[1])
-        options = [f"--api-url={cluster.url('api')}", f"--ca-file={cluster.ca_file}", "--rescue-program=/bin/true"]
+        options = [f"--api-url={cluster.url(member)}" for member in cluster.members]
+        options += [f"--ca-file={cluster.ca_file}", "--rescue-program=/bin/true"]
         options += [f"--mac={self.mac}", f"--system-uuid={self.uuid}"]
         options += [f"--state-dir={state}", f"--steps-dir={state}/steps"]
         for name, disk in disks.items():
@@ -109,4 +130,9 @@ class StorageBmc(Bmc[Server]):
             with self.system.lock:
                 return storage.respond(method, path, json.loads(body or "{}"))
         self.extra[f"{ROOT}/Managers/1"] = {"FirmwareVersion": storage.vendor.firmware}
-        return super()._route(method, path, headers, body)
+        starts = self.system.starts
+        reply = super()._route(method, path, headers, body)
+        # The conductor does not wait for a system on a disk, so only a late response keeps this boot in progress.
+        if path.endswith("ComputerSystem.Reset") and self.system.starts != starts and self.system.booted:
+            self.system.points.during_boot("the system")
+        return reply

@@ -25,23 +25,28 @@ from .storage import VENDORS
 
 
 def run(fleet: Fleet, job: Job, client: str) -> None:
-    with ExitStack() as owner:
-        server = Server(owner, fleet, next(fleet.numbers))
+    with fleet.job(f"{job.name}-{client}") as points, ExitStack() as owner:
+        server = Server(owner, fleet, next(fleet.numbers), points)
         interpreter = Checks(CLIENTS[client](owner, fleet, server))
         steps = f"{job.machine}; {job.steps}; holds {job.result}".split("; ")
         for index, step in enumerate(steps):
             try:
                 text = step.format(dev=server.run_dir, **server.storage.devices(), **server.storage.drives)
                 interpreter.call(*shlex.split(text))
+                check(not server.boot_error, "a boot has failed")
+                # The cluster knows nothing of a machine that is still being assembled.
+                if len(job.machine.split("; ")) <= index < len(steps) - 1:
+                    points.after(step)
             except Failure as failure:
                 context = f"after: {'; '.join(steps[:index])}\ndisks of {server.name}: {interpreter.contents()}"
-                raise Failure(f"`{step}`: {failure}\n{context}") from None
+                raise Failure(f"`{step}`: {failure}\n{context}") from server.boot_error
 
 
 class Steps:
     def __init__(self, client: Client) -> None:
         self.client, self.fleet = client, client.fleet
         self.server, self.storage = client.server, client.server.storage
+        self.points = client.server.points
         self.is_rescued = False
 
     def call(self, name: str, *words: str, **options: str) -> None:
@@ -160,15 +165,18 @@ class Orders(Hardware):
 
     def manageable(self) -> None:
         self.enroll()
+        self.points.after("enroll")
         Client.order(self.client, "inspect")
 
     def available(self) -> None:
         self.manageable()
+        self.points.after("inspect")
         Client.order(self.client, "provide")
 
     def active(self) -> None:
         """A new node gets the image `old`, and its tenant stores data on all other disks."""
         self.available()
+        self.points.after("provide")
         self.deploy("old")
         self.use()
 
@@ -256,6 +264,7 @@ class Orders(Hardware):
         self.server.stall, self.client.waits = threading.Event(), False
         self.call(*step)
         check(self.server.stall.wait(TIMEOUT), "the machine does not boot the ramdisk")
+        self.points.during_boot("a ramdisk that hangs")
         self.client.waits = True
         self.client.order("abort")
         self.server.stall = None
@@ -268,6 +277,7 @@ class Orders(Hardware):
         self.client.waits = True
         self.client.settle()
         self.state("deploy hold")
+        self.points.after("deploy hold")
         self.client.order("abort")
         self.state("deploy failed")
 

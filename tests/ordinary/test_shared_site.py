@@ -1,6 +1,5 @@
 """Runs the jobs of a shared site, concurrently on one cluster."""
 
-import os
 from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
@@ -8,19 +7,15 @@ import pytest
 from .shared_site.jobs import JOBS
 from .shared_site.site import Site
 
-CONCURRENCY = int(os.environ.get("ORDINARY_CONCURRENCY", 16))
-
 
 @pytest.fixture(scope="module")
-def start(request):
+def start(request, launch, concurrency, has_whole_files):
     """Returns a function that starts a job unless it has started, and returns its future."""
-    # One of several workers cannot know which tests it will get, and so runs them one by one.
-    items = request.session.items if os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1") == "1" else []
+    items = request.session.items if has_whole_files else []
     selected = [item.callspec.params["job"] for item in items if item.module is request.module]
     futures = {}
-    with Site() as site:
-        site.launch()
-        pool = ThreadPoolExecutor(CONCURRENCY)
+    with launch(Site) as site:
+        pool = ThreadPoolExecutor(concurrency)
         site.callback(pool.shutdown, cancel_futures=True)
 
         def submit(job):
@@ -34,7 +29,6 @@ def start(request):
             return futures[job]
 
         yield submit
-        site.check_servers()
 
 
 @pytest.mark.parametrize("job", sorted(JOBS, key=lambda job: job.automatic_lessee), ids=lambda job: job.name)

@@ -89,9 +89,14 @@ class Processes(ExitStack):
             process.terminate()
             check(process.wait(60) == 0, f"{name} exited with {process.returncode} after SIGTERM")
 
+    def crash(self, name: str) -> None:
+        self.check_servers()
+        kill(self._servers.pop(name))
+
     def check_servers(self) -> None:
-        for name, process in self._servers.items():
-            if process.poll() is not None:
+        # Another thread may stop or start a server meanwhile.
+        for name, process in list(self._servers.items()):
+            if process.poll() is not None and self._servers.get(name) is process:
                 raise Failure(f"{name} exited unexpectedly with {process.returncode}:\n{self.log(name)[-2000:]}")
 
     def wait_until(self, condition: Callable[[], object], what: str) -> None:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from model.switch import SWITCH_ID
 
+from ..rounds import Points
 from .machine import DISK_BYTES, Machine
 from .site import Site
 from .user import User
@@ -15,14 +16,14 @@ from .user import User
 class Scene(ExitStack):
     """`staff` is an operator without a project. `lab` and `institute` own nodes, and `red` and `blue` lease them."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: Site, points: Points) -> None:
         super().__init__()
-        self.site, self._number = site, next(site.numbers)
+        self.site, self.points, self._number = site, points, next(site.numbers)
         self.resource_class = f"class-{self._number}"
-        self.staff = User(self, site, f"staff{self._number}", "operator", is_project=False)
+        self.staff = User(self, site, points, f"staff{self._number}", "operator", is_project=False)
 
     def member(self, project: str, role: str = "operator") -> User:
-        return User(self, self.site, f"{project}{self._number}", role)
+        return User(self, self.site, self.points, f"{project}{self._number}", role)
 
     @cached_property
     def lab(self) -> User:
@@ -42,7 +43,9 @@ class Scene(ExitStack):
 
     def machine(self) -> Machine:
         """Returns a machine that is not enrolled."""
-        return Machine(self.site)
+        machine = Machine(self.site)
+        self.site.points[machine.id] = self.points
+        return machine
 
     def node(
         self, *, owner: User | None = None, lessee: User | None = None, vlan: int = 0, neutron: bool = False
@@ -83,7 +86,7 @@ class Job(NamedTuple):
 
     def run(self, site: Site) -> None:
         try:
-            with Scene(site) as scene:
+            with site.job(self.name) as points, Scene(site, points) as scene:
                 self.steps(scene)
         except Exception as error:
             error.add_note(f"source of the job: {self.source}")

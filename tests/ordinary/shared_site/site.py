@@ -11,10 +11,12 @@ from model.disks import image, user_data
 from model.ports import FIRST_TENANT_VLAN, IDLE_VLAN, PROVISIONING_VLAN
 from model.server import serve
 from model.switch import Switch
-from testbed.cluster import Cluster
 from testbed.redfish import Json
 from testbed.web import Response
 
+from ..cluster import JobCluster
+from ..rounds import Points
+from .boot import held_agent
 from .neutron import Neutron
 
 # Every project may be on this VLAN.
@@ -61,7 +63,7 @@ class System:
         return [*self.image_options, f"--user-data={self.name}.yaml", f"--meta-data=hostname={self.name}"]
 
 
-class Site(Cluster):
+class Site(JobCluster):
     def launch(self) -> None:
         self.numbers, self.vlans = count(1), count(FIRST_TENANT_VLAN)
         # The machine at each switch port.
@@ -72,7 +74,12 @@ class Site(Cluster):
         self._grants: list[str] = []
         self._grants_lock = threading.Lock()
         self._has_automatic_lessee = False
-        self.start_all(api={"conductor_lease_milliseconds": 60_000}, conductor={"power_sync": {"interval_seconds": 0}})
+        # The disturbance points of the job that has each node, by the node's id.
+        self.points: dict[str, Points] = {}
+        self._agent = self.programs / "bessemer-agent"
+        if self.seed is not None:
+            self._agent = held_agent(self, lambda node_id: self.points[node_id].during_boot("the ramdisk"))
+        super().launch()
         settings = [
             f"ironic_networking.url={Switch(self, self.cables).url}",
             f"ironic_networking.idle_network=access/native_vlan={IDLE_VLAN}",
@@ -83,6 +90,12 @@ class Site(Cluster):
         ]
         # A new cluster raises its feature level shortly after it starts.
         self.wait_until(lambda: self.cli("cluster", "settings", *settings), "the site to accept its settings")
+
+    def config(self, service: str) -> dict[str, object]:
+        config = super().config(service)
+        if service in self.conductors:
+            config["fake"] = {"machines_dir": str(self.dir / "machines"), "agent_program": str(self._agent)}
+        return config
 
     def set_automatic_lessee(self, is_on: bool) -> None:
         if is_on != self._has_automatic_lessee:

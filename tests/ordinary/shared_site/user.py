@@ -5,9 +5,8 @@ import re
 import select
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from functools import cached_property
-from http.client import HTTPSConnection
 from typing import Any
 
 from testbed.checks import TIMEOUT, Failure, check, check_contains
@@ -15,6 +14,7 @@ from testbed.redfish import Json
 from testbed.web import HEADERS
 
 from ..clients import POLL_SECONDS_MAX, POLL_SECONDS_MIN, Refused
+from ..rounds import Points
 from .machine import Machine
 from .site import Site, System
 
@@ -33,16 +33,20 @@ def refused(pattern: str) -> Iterator[None]:
 
 
 class User:
-    """Every value that it supplies starts with `NAME-`, or is listed in `marks`."""
+    """Every value that it supplies starts with `NAME-`, or is listed in `marks`.
 
-    def __init__(self, owner: ExitStack, site: Site, name: str, role: str, *, is_project: bool = True) -> None:
-        self.site, self.name = site, name
+    Each command, each order with its wait, and each other request that changes something is a step of the job.
+    """
+
+    def __init__(
+        self, owner: ExitStack, site: Site, points: Points, name: str, role: str, *, is_project: bool = True
+    ) -> None:
+        self.site, self.name, self._points = site, name, points
         self.marks = [f"{name}-"]
         self.vlan, self.network = next(site.vlans), f"{name}-net"
         scope = [f"--project={name}"] if is_project else []
         self._token = site.json("token", "issue", f"user-{next(site.numbers)}", f"--role={role}", *scope)["token"]
-        connection = HTTPSConnection(site.address("api/http"), timeout=60, context=site.trust())
-        self._connection = owner.enter_context(closing(connection))
+        self._connection = owner.enter_context(closing(site.connect(site.trust())))
 
     def __str__(self) -> str:
         return self.name
@@ -65,7 +69,8 @@ class User:
 
     def cli(self, command: str, *words: object) -> str:
         """Returns both output streams."""
-        return "".join(self._run(*command.split(), *words))
+        with self._step(command):
+            return "".join(self._run(*command.split(), *words))
 
     def order(self, verb: str, *words: object) -> str:
         return self.cli(f"node {verb}", *words, "--wait")
@@ -85,17 +90,8 @@ class User:
     # The REST API.
 
     def rest(self, method: str, path: str, body: object = None) -> Any:
-        connection = self._connection
-        # An idle connection is readable once the member has closed it.
-        if connection.sock and select.select([connection.sock], [], [], 0)[0]:
-            connection.close()
-        content = None if body is None else json.dumps(body)
-        connection.request(method, path, content, HEADERS | {"X-Auth-Token": self._token})
-        response = connection.getresponse()
-        status, text = response.status, response.read().decode()
-        if status >= 300:
-            raise (Refused if status < 500 else Failure)(f"{self}: {method} {path}: status {status}: {text}")
-        return json.loads(text or "null")
+        with nullcontext() if method == "GET" else self._step(f"{method} {path}"):
+            return self._request(method, path, body)
 
     def get(self, node: Machine, page: str = "") -> Any:
         return self.rest("GET", f"{node.path}/{page}".removesuffix("/"))
@@ -112,8 +108,9 @@ class User:
         self.patch(node, {f"instance_info/{key}": value for key, value in info.items()})
 
     def provision(self, node: Machine, target: str, **fields: object) -> None:
-        self.rest("PUT", f"{node.path}/states/provision", {"target": target, **fields})
-        self.settle(node)
+        with self._step(f"{target} {node}"):
+            self._request("PUT", f"{node.path}/states/provision", {"target": target, **fields})
+            self.settle(node)
 
     def install(self, node: Machine, system: System, target: str = "active") -> None:
         self.set_instance_info(node, system.instance_info)
@@ -174,9 +171,9 @@ class User:
             except Refused as error:
                 pages[path] = str(error)
         for command in f"node show {node}", f"node history {node}":
-            pages[command] = self.cli(f"{command} -o json")
+            pages[command] = "".join(self._run(*command.split(), "-o", "json"))
         with suppress(Refused):
-            pages["operation list"] = self.cli("operation list -o json")
+            pages["operation list"] = "".join(self._run("operation", "list", "-o", "json"))
         for mark in (mark for other in others for mark in (other.marks if isinstance(other, User) else [other])):
             for place, text in pages.items():
                 before, found, after = text.partition(mark)
@@ -186,6 +183,28 @@ class User:
         system = self.site.publish(f"{self}-{kind}")
         self.marks += system.marks
         return system
+
+    @contextmanager
+    def _step(self, name: str) -> Iterator[None]:
+        try:
+            yield
+        except Refused:
+            self._points.after(f"{self}: {name}, refused")
+            raise
+        self._points.after(f"{self}: {name}")
+
+    def _request(self, method: str, path: str, body: object) -> Any:
+        connection, content = self._connection, None if body is None else json.dumps(body)
+        with self.site.rest_request():
+            # An idle connection is readable once the member has closed it.
+            if connection.sock and select.select([connection.sock], [], [], 0)[0]:
+                connection.close()
+            connection.request(method, path, content, HEADERS | {"X-Auth-Token": self._token})
+            response = connection.getresponse()
+            status, text = response.status, response.read().decode()
+        if status >= 300:
+            raise (Refused if status < 500 else Failure)(f"{self}: {method} {path}: status {status}: {text}")
+        return json.loads(text or "null")
 
     def _run(self, *words: object) -> tuple[str, str]:
         env = {key: self.site.client_env[key] for key in ("BESSEMER_API", "BESSEMER_CA_FILE")}

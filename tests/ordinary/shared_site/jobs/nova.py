@@ -67,6 +67,7 @@ def import_instance(s: Scene, project: User, *, is_automatic: bool) -> Machine:
     )
     ironic.add("ports", node_uuid=node.id, address=node.mac, pxe_enabled=True)
     s.site.cli("import", "ironic", f"--url={ironic.url}")
+    s.points.after("import ironic")
     node.runs(project.system, has_drive=False)
     project.reads(node, f"{project}-server")
     return node
