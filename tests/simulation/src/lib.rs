@@ -45,6 +45,7 @@ use std::time::Duration;
 use bessemer_domain::queries::rollout;
 use faults::LIVENESS_LIMIT;
 use invariants::Violation;
+use invariants::copies_agree::{self, CopiesAgree};
 pub use sabotage::Sabotage;
 use world::{CONDUCTORS, MEMBERS, NODES, World};
 
@@ -84,7 +85,8 @@ impl std::fmt::Display for Report {
             writeln!(f, "{line}")?;
         }
         writeln!(f, "seed {seed} broke `{invariant}`: {what}")?;
-        write!(f, "replay: ./scripts/simulate --seed {seed}")
+        let option = if *invariant == copies_agree::NAME { " --copies" } else { "" };
+        write!(f, "replay: ./scripts/simulate{option} --seed {seed}")
     }
 }
 
@@ -98,6 +100,15 @@ pub fn run(seed: u64) -> Report {
 #[must_use]
 pub fn run_with(seed: u64, sabotage: Option<Sabotage>) -> Report {
     simulate(seed, sabotage, start_users)
+}
+
+/// [`run_with`], in which every copy of a node is compared with its original after each command.
+#[must_use]
+pub fn run_comparing_copies(seed: u64, sabotage: Option<Sabotage>) -> Report {
+    simulate(seed, sabotage, |world| {
+        world.invariants.copies_agree.replace(Some(CopiesAgree::new(sabotage)));
+        start_users(world);
+    })
 }
 
 /// [`run_with`], with jobs that compete for allocations in place of the users who deploy.
@@ -121,7 +132,11 @@ fn start_jobs(world: &Rc<World>) {
     world.exec.spawn(&world.background, Rc::clone(world).expire_allocations());
 }
 
-fn simulate(seed: u64, sabotage: Option<Sabotage>, start_clients: fn(&Rc<World>)) -> Report {
+fn simulate(
+    seed: u64,
+    sabotage: Option<Sabotage>,
+    start_clients: impl FnOnce(&Rc<World>),
+) -> Report {
     let world = World::new(seed, sabotage);
     let ran = catch_unwind(AssertUnwindSafe(|| run_phases(&world, start_clients)));
     let violation = match ran {
@@ -144,7 +159,7 @@ fn simulate(seed: u64, sabotage: Option<Sabotage>, start_clients: fn(&Rc<World>)
 }
 
 /// Runs the clients under faults, waits for quiescence, and checks the final state.
-fn run_phases(world: &Rc<World>, start_clients: fn(&Rc<World>)) {
+fn run_phases(world: &Rc<World>, start_clients: impl FnOnce(&Rc<World>)) {
     world.set_clocks();
     (0..MEMBERS).for_each(|index| world.start_member(index));
     (0..CONDUCTORS).for_each(|index| world.start_conductor(index));

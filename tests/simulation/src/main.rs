@@ -14,9 +14,9 @@ use std::time::Instant;
 use bessemer_domain::FeatureLevel;
 use bessemer_simulation::compare::{self, Release};
 use bessemer_simulation::disks::{self, WORLDS};
-use bessemer_simulation::run;
 use bessemer_simulation::search::{Coverage, Sequence};
 use bessemer_simulation::tenures::{Kind, Rules, Search};
+use bessemer_simulation::{run, run_comparing_copies};
 use clap::{Parser, Subcommand, ValueEnum};
 
 /// Runs the core in a model of the cluster, in virtual time, once for each seed.
@@ -31,6 +31,10 @@ struct Arguments {
     /// Run only this seed.
     #[arg(long, global = true, conflicts_with_all = ["seeds", "first"])]
     seed: Option<u64>,
+    /// Compare every copy of a node with its original after each command. In the search, this
+    /// gives shorter sequences, with and without projects.
+    #[arg(long, global = true)]
+    copies: bool,
     #[command(subcommand)]
     mode: Option<Mode>,
 }
@@ -43,11 +47,8 @@ enum Mode {
         #[arg(long)]
         keep_going: bool,
         /// The work of several projects, with the invariants of isolation.
-        #[arg(long)]
+        #[arg(long, conflicts_with = "copies")]
         tenants: bool,
-        /// Shorter sequences of both kinds, in which every copy of a node must equal its original.
-        #[arg(long, conflicts_with = "tenants")]
-        copies: bool,
     },
     /// Visit every state of a few small machines, with the rules for disks. It uses no seeds.
     Disks {
@@ -93,7 +94,8 @@ fn main() -> ExitCode {
     let commands = AtomicU64::new(0);
     let passed = match &arguments.mode {
         None => for_each_seed(first, count, |seed| {
-            let report = run(seed);
+            let report =
+                if arguments.copies { run_comparing_copies(seed, None) } else { run(seed) };
             if report.failure.is_some() {
                 return Err(report);
             }
@@ -102,14 +104,14 @@ fn main() -> ExitCode {
             }
             Ok(())
         }),
-        Some(Mode::Search { keep_going: true, tenants, copies }) => {
-            count_violations(first, count, |seed| sequence(seed, *tenants, *copies))
+        Some(Mode::Search { keep_going: true, tenants }) => {
+            count_violations(first, count, |seed| sequence(seed, *tenants, arguments.copies))
         }
-        Some(Mode::Search { keep_going: false, tenants, copies }) => {
+        Some(Mode::Search { keep_going: false, tenants }) => {
             let total = Mutex::new(Coverage::default());
             let passed = for_each_seed(first, count, |seed| {
                 let mut coverage = Coverage::default();
-                let checked = sequence(seed, *tenants, *copies).check(&mut coverage);
+                let checked = sequence(seed, *tenants, arguments.copies).check(&mut coverage);
                 commands.fetch_add(coverage.commands(), Ordering::Relaxed);
                 total.lock().expect("nothing panics while it holds the lock").add(&coverage);
                 checked

@@ -22,6 +22,8 @@ pub enum Sabotage {
     MemberLosesEvent,
     /// A member whose log has lost acknowledged entries starts and votes.
     MemberVotesWithShortLog,
+    /// The nodes that a conductor gains are sent without their feature level.
+    GainedNodesLackLevel,
     /// A job asks for the nodes of its group one at a time.
     JobAllocatesSingly,
     /// In the search: an agent writes and erases protected disks.

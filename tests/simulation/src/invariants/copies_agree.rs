@@ -15,9 +15,10 @@ use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
 use super::{Verdict, Violation};
+use crate::Sabotage;
 use crate::transcript::encode;
 
-const NAME: &str = "copies_agree";
+pub(crate) const NAME: &str = "copies_agree";
 
 #[derive(Debug)]
 pub(crate) struct CopiesAgree {
@@ -27,6 +28,7 @@ pub(crate) struct CopiesAgree {
     followers: Vec<Follower>,
     shares: Vec<State>,
     events: Events,
+    sabotage: Option<Sabotage>,
 }
 
 /// The events as they are read from their bytes, by subject.
@@ -43,9 +45,14 @@ impl History for Events {
 }
 
 impl CopiesAgree {
-    pub(crate) fn new() -> Self {
-        let events = Events::default();
-        Self { before: State::initial(), followers: Vec::new(), shares: Vec::new(), events }
+    pub(crate) fn new(sabotage: Option<Sabotage>) -> Self {
+        Self {
+            before: State::initial(),
+            followers: Vec::new(),
+            shares: Vec::new(),
+            events: Events::default(),
+            sabotage,
+        }
     }
 
     /// Checks every kind of copy after a command, whose events have led to `member`.
@@ -67,7 +74,7 @@ impl CopiesAgree {
         }
         snapshot_and_backup(member)?;
         changed.into_iter().try_for_each(|id| {
-            gained(member, id)?;
+            gained(member, id, self.sabotage)?;
             found(member, id)?;
             self.past(member, id)
         })
@@ -126,9 +133,14 @@ fn sent(state: &State) -> State {
 }
 
 /// A node that moves to a conductor whose share has only the cluster.
-fn gained(member: &State, id: NodeId) -> Verdict {
+fn gained(member: &State, id: NodeId, sabotage: Option<Sabotage>) -> Verdict {
     let ports = member.ports().of(id).map(|it| Subject::Port(it.id));
-    let gained = sent(&member.part(ports.chain([Subject::Node(id)])));
+    let mut gained = sent(&member.part(ports.chain([Subject::Node(id)])));
+    if sabotage == Some(Sabotage::GainedNodesLackLevel) {
+        let mut stored = serde_json::json!(gained);
+        stored["feature_level"] = 0.into();
+        gained = State::decode(stored.to_string().as_bytes()).expect("every level can be read");
+    }
     let mut copy = member.part([Subject::Cluster]);
     let change = Change {
         forgotten: &[],

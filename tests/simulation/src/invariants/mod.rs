@@ -20,6 +20,7 @@ use bessemer_domain::{Command, Outcome, SealedEvent};
 
 use crate::world::World;
 use allocations_are_whole::AllocationsAreWhole;
+use copies_agree::CopiesAgree;
 use deployed_as_asked::DeployedAsAsked;
 use failures_have_a_cause::FailuresHaveACause;
 use history_is_whole::HistoryIsWhole;
@@ -58,6 +59,8 @@ pub(crate) struct Invariants {
     pub(crate) allocations_are_whole: RefCell<AllocationsAreWhole>,
     pub(crate) outcomes_once: RefCell<OutcomesOnce>,
     pub(crate) members_agree: RefCell<MembersAgree>,
+    /// Only in the runs that compare copies, because that is slow.
+    pub(crate) copies_agree: RefCell<Option<CopiesAgree>>,
     pub(crate) history_is_whole: HistoryIsWhole,
     pub(crate) one_driver: RefCell<OneDriver>,
     pub(crate) steps_once: RefCell<StepsOnce>,
@@ -89,6 +92,9 @@ impl World {
         }
         self.note(&format!("log {}: {} {}", position.0, command.actor, summary(outcome)));
         self.check(all.allocations_are_whole.borrow_mut().applied(command, events));
+        if let Some(copies) = &mut *all.copies_agree.borrow_mut() {
+            self.check(copies.applied(&state, events));
+        }
         for event in events {
             self.note(&format!("  {} {}", event.record.subject, event.record.event.name()));
             let now = self.exec.now();

@@ -86,7 +86,7 @@ impl Run {
             slot: 0,
             now: START,
             history: Vec::new(),
-            copies: sequence.compares_copies.then(CopiesAgree::new),
+            copies: sequence.compares_copies.then(|| CopiesAgree::new(sequence.sabotage)),
             last_command: None,
             trace: None,
             inputs: None,
