@@ -15,6 +15,7 @@ pub mod user_data;
 #[cfg(feature = "yaml")]
 pub mod yaml;
 
+use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -22,24 +23,41 @@ use std::path::Path;
 pub use message::mark_empty;
 pub use parse_error::without_value;
 
+/// Bytes that are not text. The message continues a file's name, and does not quote the content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("it is not UTF-8 or UTF-16 text (line {line}); save it as UTF-8")]
+pub struct NotText {
+    line: usize,
+}
+
+/// The text of a file's bytes with its line ends as they are. Invalid bytes become U+FFFD.
+fn unicode(bytes: &[u8]) -> (Cow<'_, str>, Result<(), NotText>) {
+    let (text, _, has_errors) = encoding_rs::UTF_8.decode(bytes);
+    let line = || text.lines().take_while(|it| !it.contains('\u{fffd}')).count() + 1;
+    let validity = if has_errors { Err(NotText { line: line() }) } else { Ok(()) };
+    (text, validity)
+}
+
+fn with_unix_lines(text: &str) -> String {
+    // `cat` of several files leaves marks at the start of lines.
+    text.replace("\r\n", "\n").replace("\n\u{feff}", "\n")
+}
+
 /// The text of a file's bytes, with `\n` as the line end.
 ///
 /// # Errors
-/// `InvalidData` if it is in another encoding. The message does not quote the content.
+/// `InvalidData` with [`NotText`] if it is in another encoding.
 pub fn decode(bytes: &[u8]) -> io::Result<String> {
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => Some(utf8(rest)?),
-    };
-    let wrong = || {
-        io::Error::new(
-            io::ErrorKind::InvalidData,
-            "it is not UTF-8 or UTF-16 text; save it as UTF-8",
-        )
-    };
-    // `cat` of several files leaves marks at the start of lines.
-    Ok(text.ok_or_else(wrong)?.replace("\r\n", "\n").replace("\n\u{feff}", "\n"))
+    let (text, validity) = unicode(bytes);
+    validity.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+    Ok(with_unix_lines(&text))
+}
+
+/// As [`decode`], for a file that the user cannot save again and of which nothing is stored, such
+/// as a publisher's list of checksums. Invalid bytes become U+FFFD.
+#[must_use]
+pub fn decode_lossy(bytes: &[u8]) -> String {
+    with_unix_lines(&unicode(bytes).0)
 }
 
 /// The text of a file, as [`decode`] gives it.
@@ -64,45 +82,11 @@ pub fn read_bytes(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// UTF-8, except that comments may be in Latin-1. A value in another encoding would be a guess.
-fn utf8(bytes: &[u8]) -> io::Result<String> {
-    // A file of one line may be a password.
-    let may_have_comments = bytes.trim_ascii().contains(&b'\n');
-    let mut text = String::with_capacity(bytes.len());
-    for (line, number) in bytes.split_inclusive(|byte| *byte == b'\n').zip(1_u64..) {
-        let valid = line.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-        let rest = &line[valid.len()..];
-        let is_ssh_key = || valid.contains(" AAAA") && valid.split(' ').count() > 2;
-        let is_comment =
-            || !rest.contains(&0) && (is_ssh_key() || (may_have_comments && opens_comment(valid)));
-        if !rest.is_empty() && !is_comment() {
-            let message =
-                format!("it is not UTF-8 or UTF-16 text (line {number}); save it as UTF-8");
-            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-        }
-        text.push_str(valid);
-        text.extend(rest.iter().copied().map(char::from));
-    }
-    Ok(text)
-}
-
-fn opens_comment(start: &str) -> bool {
-    let is_unquoted =
-        |before: &str| ['"', '\''].iter().all(|it| before.matches(*it).count() % 2 == 0);
-    start.trim_start().starts_with(['#', ';'])
-        || start.match_indices(" #").any(|(at, _)| is_unquoted(&start[..at]))
-}
-
 /// The lines that are neither empty nor comments, trimmed, with their numbers from 1.
 pub fn entries(text: &str) -> impl Iterator<Item = (usize, &str)> {
     (1..)
         .zip(text.lines().map(str::trim))
         .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let (pairs, []) = bytes.as_chunks() else { return None };
-    char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
 }
 
 #[cfg(test)]
@@ -138,11 +122,12 @@ mod tests {
     }
 
     #[test]
-    fn only_comments_may_be_in_latin_1() {
-        assert_eq!(decode(b"# J\xf6rg\r\na = 'b' # \xe9\n").unwrap(), "# Jörg\na = 'b' # é\n");
-        assert_eq!(decode(b"ssh-rsa AAAAB3 j\xf6rg").unwrap(), "ssh-rsa AAAAB3 jörg");
-        for value in [&b"#p\xe9ss\n"[..], b"a: 1\nb: \xe9\n", b"a: 1\nb: 'x #\xe9'\n"] {
-            decode(value).unwrap_err();
+    fn code_pages_are_refused_with_the_line_and_without_the_content() {
+        for (bytes, line) in [(&b"# J\xf6rg\r\na = 1\n"[..], 1), (b"rack\r\n\r\n\xa3\xf3d\x9f", 3)]
+        {
+            let expected =
+                format!("it is not UTF-8 or UTF-16 text (line {line}); save it as UTF-8");
+            assert_eq!(decode(bytes).unwrap_err().to_string(), expected);
         }
     }
 

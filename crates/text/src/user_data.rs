@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::yaml;
+use crate::{NotText, unicode, with_unix_lines, yaml};
 
 /// User data that cloud-init would ignore. The message continues "the user data".
 #[derive(Debug, thiserror::Error)]
@@ -11,31 +11,41 @@ pub enum UserDataError {
     /// The header has a space in it.
     #[error("begins with `# cloud-config`, which cloud-init ignores; remove the space")]
     Header,
+    /// It is in a code page.
+    #[error("cannot be read: {0}")]
+    Encoding(NotText),
     /// The YAML parser's message.
     #[error("is not a valid cloud-config: {0}")]
     Syntax(String),
 }
 
-/// The bytes for the config drive. Text for cloud-init or Ignition becomes UTF-8 with Unix line
-/// ends; anything else is unchanged.
+/// The bytes for the config drive. Text for cloud-init or Ignition becomes UTF-8, and gets Unix
+/// line ends if it was saved with Windows ones. Anything else is unchanged.
 ///
 /// # Errors
-/// [`UserDataError`] for a broken cloud-config.
+/// [`UserDataError`] for a broken cloud-config, or text in a code page.
 pub fn checked(bytes: Vec<u8>) -> Result<Vec<u8>, UserDataError> {
-    let Ok(text) = crate::decode(&bytes) else { return Ok(bytes) };
-    let first =
-        text.trim_start().lines().next().unwrap_or_default().trim_end().to_ascii_lowercase();
+    let (text, validity) = unicode(&bytes);
+    let first_line = text.trim_start().split_inclusive('\n').next().unwrap_or_default();
+    let first = first_line.trim_end().to_ascii_lowercase();
     if first == "# cloud-config" {
         return Err(UserDataError::Header);
-    }
-    if first == "#cloud-config" {
-        yaml::parse_map(&text).map_err(|it| UserDataError::Syntax(it.to_string()))?;
     }
     let is_known = ["#cloud-", "#!", "#include", "## template", "#boothook"]
         .iter()
         .any(|start| first.starts_with(start))
         || serde_json::from_str::<Value>(&text).is_ok();
-    Ok(if is_known { text.into_bytes() } else { bytes })
+    // A script may have an archive appended.
+    if !is_known || (first.starts_with("#!") && text.contains('\0')) {
+        return Ok(bytes);
+    }
+    validity.map_err(UserDataError::Encoding)?;
+    // In a file with Unix line ends, a carriage return is content.
+    let text = if first_line.ends_with("\r\n") { with_unix_lines(&text) } else { text.into() };
+    if first == "#cloud-config" {
+        yaml::parse_map(&text).map_err(|it| UserDataError::Syntax(it.to_string()))?;
+    }
+    Ok(text.into_bytes())
 }
 
 #[cfg(test)]
@@ -49,9 +59,19 @@ mod tests {
             &b"#ps1\r\ndir\r\n"[..],
             b"\x1f\x8b\r\n",
             b"#cloud-config\n",
+            b"#!/bin/sh\ncat <<END >dos.txt\na\r\nEND\n",
+            b"#!/bin/sh\nexit\n\x1f\x8b\0\r\n",
             b"#cloud-config\na: !!binary aGk=\n",
         ] {
             assert_eq!(checked(same.into()).unwrap(), same);
+        }
+    }
+
+    #[test]
+    fn text_in_a_code_page_is_refused() {
+        for text in [&b"#cloud-config\na: \xa3\n"[..], b"#!/bin/sh\r\n# J\xf6rg\r\n"] {
+            let error = checked(text.into()).unwrap_err().to_string();
+            assert!(error.ends_with("(line 2); save it as UTF-8"), "{error}");
         }
     }
 

@@ -143,7 +143,7 @@ async fn listed(shared: &Shared, request: &Request, url: &Url) -> Result<Digest,
         value: url.to_string(),
         message,
     };
-    let file = bessemer_runtime::text::decode(&file).map_or(file, String::into_bytes);
+    let file = bessemer_runtime::text::decode_lossy(&file).into_bytes();
     let own_name = url.path().rsplit('/').next().unwrap_or_default();
     let own_name = percent_encoding::percent_decode_str(own_name).decode_utf8_lossy();
     let digest = checksum_file::find_in_named(&file, &own_name, &request.file_name())

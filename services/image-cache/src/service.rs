@@ -201,7 +201,7 @@ pub async fn start_with(
 }
 
 fn permit_key(path: &Path) -> Result<PermitKey, StartError> {
-    let secret = bessemer_runtime::config::secret(path)?;
+    let secret = bessemer_runtime::config::signing_key(path)?;
     PermitKey::derive(&secret)
         .map_err(|source| StartError::WeakSecret { path: path.to_owned(), source })
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bessemer_proto::v1::ConfigDrive;
+use bessemer_text::user_data::{self, UserDataError};
 use bessemer_wire::deployment::config_drive_files;
 use prost_types::Struct;
 use prost_types::value::Kind;
@@ -80,7 +81,7 @@ impl ConfigDriveArguments {
             Some(path) => from_document(path)?,
         };
         if let Some(path) = &self.user_data {
-            drive.user_data = read(path)?;
+            drive.user_data = user_data_of(path, read(path)?)?;
         }
         if !self.meta_data.is_empty() {
             let meta_data = drive.meta_data.get_or_insert_default();
@@ -127,10 +128,11 @@ fn from_directory(path: &Path) -> Result<ConfigDrive, Failure> {
     if !is_volume {
         warn_of_others(path)?;
     }
+    let user_data = directory.join("user_data");
     let drive = ConfigDrive {
         meta_data: json_file(&directory.join("meta_data.json"))?,
         network_data: json_file(&directory.join("network_data.json"))?,
-        user_data: if_there(&directory.join("user_data"))?.unwrap_or_default(),
+        user_data: user_data_of(&user_data, if_there(&user_data)?.unwrap_or_default())?,
         vendor_data: json_file(&directory.join("vendor_data.json"))?,
         files: if is_volume { config_drive_files(other_files(path)?) } else { Vec::new() },
     };
@@ -179,6 +181,16 @@ fn other_files(root: &Path) -> Result<BTreeMap<String, Vec<u8>>, Failure> {
         }
     }
     Ok(files)
+}
+
+/// The server checks user data, but cannot name the file that must be saved again.
+fn user_data_of(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    match user_data::checked(bytes.clone()) {
+        Err(error @ UserDataError::Encoding(_)) => {
+            Err(Failure::refused(format!("{} {error}", path.display())))
+        }
+        _ => Ok(bytes),
+    }
 }
 
 fn json_file(path: &Path) -> Result<Option<Struct>, Failure> {

@@ -53,6 +53,8 @@ pub(crate) enum Unreadable {
          `name,bmc_address,username,password,mac`; --column address=HEADER names the BMC's column{0}"
     )]
     Format(String),
+    #[error(transparent)]
+    Encoding(std::io::Error),
     #[error("it has no machines")]
     Empty,
     #[error("it is not an XLSX workbook: {0}")]

@@ -17,12 +17,9 @@ const WORKBOOK_BYTES_MAX: u64 = 128 << 20;
 /// The rows that have content, with their numbers.
 pub(super) type Rows = Vec<(u64, Vec<String>)>;
 
-/// Excel's plain CSV has the code page of Windows.
-pub(super) fn text(bytes: &[u8]) -> String {
-    let is_utf8 = std::str::from_utf8(bytes).is_ok();
-    let encoding = if is_utf8 { encoding_rs::UTF_8 } else { encoding_rs::WINDOWS_1252 };
-    // A byte-order mark overrides the encoding.
-    encoding.decode(bytes).0.replace("\r\n", "\n").replace('\r', "\n").replace("\n\u{feff}", "\n")
+/// Excel for the Mac can end lines with a carriage return alone.
+pub(super) fn text(bytes: &[u8]) -> Result<String, Unreadable> {
+    Ok(bessemer_runtime::text::decode(bytes).map_err(Unreadable::Encoding)?.replace('\r', "\n"))
 }
 
 pub(super) fn csv_rows(text: &str, separator: u8) -> impl Iterator<Item = (u64, Vec<String>)> {

@@ -61,7 +61,7 @@ fn is_comment(cells: &[String]) -> bool {
 }
 
 fn csv(bytes: &[u8], options: &Options) -> Result<Rows, Unreadable> {
-    let text = sheet::text(bytes);
+    let text = sheet::text(bytes)?;
     let found = b"|\t;,".iter().filter_map(|separator| {
         let first: Rows = sheet::csv_rows(&text, *separator).take(TITLE_ROWS_MAX).collect();
         header(&first, options).map(|(start, known)| (*separator, start, known))

@@ -78,23 +78,31 @@ impl Binding {
     pub const KEYS: &[&str] = &["cluster_id"];
 }
 
-/// Reads a secret from a file, and trims white space. Warns if other users can access the file.
+/// Reads a password or token from a text file, and trims white space.
 ///
 /// # Errors
 /// [`ConfigError::Read`] naming the file.
-pub fn secret(path: &Path) -> Result<Vec<u8>, ConfigError> {
-    let bytes = crate::text::read_bytes(path)
-        .map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
+pub fn secret(path: &Path) -> Result<String, ConfigError> {
+    Ok(read_private(path, |path| crate::text::read(path))?.trim_ascii().to_owned())
+}
+
+/// Reads a signing key, which may be any bytes, and trims white space.
+///
+/// # Errors
+/// [`ConfigError::Read`] naming the file.
+pub fn signing_key(path: &Path) -> Result<Vec<u8>, ConfigError> {
+    Ok(read_private(path, |path| crate::text::read_bytes(path))?.trim_ascii().to_vec())
+}
+
+/// Warns if other users can access the file.
+fn read_private<T>(path: &Path, read: fn(&Path) -> std::io::Result<T>) -> Result<T, ConfigError> {
+    let content =
+        read(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
     if std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & OTHERS != 0) {
         let file = path.display();
         tracing::warn!(%file, "every user of this host may read the secret; restrict it with `chmod o= FILE`");
     }
-    // A key may be random bytes, which must stay as they are. Only a password in ASCII is taken for UTF-16.
-    let is_utf8 = std::str::from_utf8(&bytes).is_ok() && bytes.starts_with("\u{feff}".as_bytes());
-    let text = crate::text::decode(&bytes)
-        .ok()
-        .filter(|text| is_utf8 || (text.is_ascii() && !bytes.is_ascii()));
-    Ok(text.as_ref().map_or(bytes.as_slice(), String::as_bytes).trim_ascii().to_vec())
+    Ok(content)
 }
 
 #[cfg(test)]
@@ -112,6 +120,20 @@ impl Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn secrets_are_text_and_signing_keys_are_bytes() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let utf16 = "\u{feff}Łódź\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+        std::fs::write(&file, utf16.collect::<Vec<_>>()).unwrap();
+        assert_eq!(secret(file.path()).unwrap(), "Łódź");
+        std::fs::write(&file, b"\xa3\xf3d\x9f\n").unwrap();
+        let error = crate::chain(&secret(file.path()).unwrap_err());
+        assert!(
+            error.contains(file.path().to_str().unwrap()) && error.contains("save it as UTF-8")
+        );
+        assert_eq!(signing_key(file.path()).unwrap(), b"\xa3\xf3d\x9f");
+    }
 
     #[test]
     fn reports_missing_file() {

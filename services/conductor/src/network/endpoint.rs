@@ -48,8 +48,7 @@ pub(super) fn client(url: &str, ca_file: Option<&Path>) -> Result<Client, Networ
 }
 
 pub(super) fn password(file: &Path) -> Result<String, NetworkError> {
-    let bytes = config::secret(file).map_err(|error| NetworkError::Password(Box::new(error)))?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    config::secret(file).map_err(|error| NetworkError::Password(Box::new(error)))
 }
 
 pub(super) fn with_json(request: RequestBuilder, body: &Value) -> RequestBuilder {

@@ -24,8 +24,6 @@ pub(crate) enum LoginError {
     Several,
     #[error("nats.{field}: {cause}")]
     Read { field: String, cause: String },
-    #[error("nats.{field} {path} is not text")]
-    NotText { field: String, path: PathBuf },
 }
 
 /// The options for the configured login. Files are read for every connection, so they can be
@@ -80,12 +78,10 @@ fn select(config: &NatsConfig) -> Result<ConnectOptions, LoginError> {
 }
 
 fn secret(field: &str, path: &Path) -> Result<String, LoginError> {
-    let secret = bessemer_runtime::config::secret(path).map_err(|error| LoginError::Read {
+    bessemer_runtime::config::secret(path).map_err(|error| LoginError::Read {
         field: field.to_string(),
         cause: bessemer_runtime::chain(&error),
-    })?;
-    String::from_utf8(secret)
-        .map_err(|_| LoginError::NotText { field: field.to_string(), path: path.to_path_buf() })
+    })
 }
 
 /// `nats://user:password@host` or `nats://token@host`, which the client library ignores.

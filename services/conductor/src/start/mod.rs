@@ -60,7 +60,7 @@ use crate::reconcile::{health_checks, work};
 use crate::{publish, steps};
 
 fn permit_key(config: &SignedUrlsConfig) -> Result<PermitKey, StartError> {
-    let secret = bessemer_runtime::config::secret(&config.key_file)?;
+    let secret = bessemer_runtime::config::signing_key(&config.key_file)?;
     PermitKey::derive(&secret)
         .map_err(|source| StartError::WeakSecret { path: config.key_file.clone(), source })
 }

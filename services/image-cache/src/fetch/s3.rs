@@ -16,8 +16,6 @@ const VALID_FOR: Duration = Duration::from_secs(900);
 enum LoginError {
     #[error("s3.{field}: {error}")]
     Read { field: String, error: bessemer_runtime::config::ConfigError },
-    #[error("s3.{field} `{path}` is not text")]
-    NotText { field: String, path: PathBuf },
     #[error("s3.access_key_id and s3.access_key_id_file are both set; keep one")]
     TwoIds,
     #[error(
@@ -110,11 +108,9 @@ pub(crate) fn parse_url(text: &str) -> Result<Url, url::ParseError> {
 fn credentials(config: &S3Config) -> Result<Option<Credentials>, LoginError> {
     let read = |field: &str, path: &Option<PathBuf>| {
         let Some(path) = path else { return Ok(None) };
-        let secret = bessemer_runtime::config::secret(path)
-            .map_err(|error| LoginError::Read { field: field.to_string(), error })?;
-        String::from_utf8(secret)
+        bessemer_runtime::config::secret(path)
             .map(Some)
-            .map_err(|_| LoginError::NotText { field: field.to_string(), path: path.to_path_buf() })
+            .map_err(|error| LoginError::Read { field: field.to_string(), error })
     };
     if config.access_key_id.is_some() && config.access_key_id_file.is_some() {
         return Err(LoginError::TwoIds);

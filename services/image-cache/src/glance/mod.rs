@@ -196,7 +196,5 @@ fn http_url(field: &str, text: &str) -> io::Result<Url> {
 fn secret(field: &str, path: &Path) -> io::Result<String> {
     let invalid =
         |reason: String| io::Error::new(io::ErrorKind::InvalidInput, format!("{field}: {reason}"));
-    let bytes = bessemer_runtime::config::secret(path)
-        .map_err(|error| invalid(bessemer_runtime::chain(&error)))?;
-    String::from_utf8(bytes).map_err(|_| invalid(format!("`{}` is not text", path.display())))
+    bessemer_runtime::config::secret(path).map_err(|error| invalid(bessemer_runtime::chain(&error)))
 }

@@ -134,7 +134,7 @@ impl Service {
 
     async fn sign_in(&self) -> Result<HeaderValue, KeystoneError> {
         let Credentials { account, secret_file } = &self.credentials;
-        let secret = String::from_utf8_lossy(&secret(secret_file)?).into_owned();
+        let secret = secret(secret_file)?;
         let (token, _) = account.log_in(&self.http, self.tokens.as_str(), &secret).await?;
         let mut token = HeaderValue::try_from(token).map_err(|_| LoginError::NoToken)?;
         token.set_sensitive(true);
