@@ -1,7 +1,6 @@
 //! Decides what the columns of a table mean.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use clap::ValueEnum;
@@ -104,6 +103,11 @@ pub(super) fn meaning(header: &str, options: &Options) -> (Option<Field>, Clarit
     if let Some(choice) = options.columns.iter().find(|it| is_same(&it.1, header)) {
         return (Some(choice.0), Clarity::Chosen);
     }
+    // With its hyphen only: MAAS's `system_id` is not that of Redfish.
+    match Field::from_str(header.trim(), true) {
+        Ok(Field::Extra | Field::Ignore) | Err(_) => {}
+        Ok(field) => return (Some(field), Plain),
+    }
     let whole = letters(header).replace("powerparameters", "");
     let mut word = whole.as_str();
     let mut clarity = Plain;
@@ -176,43 +180,49 @@ pub(super) fn assign(
         };
         fields.push(field.or_else(|| is_extra.then_some(Field::Extra)));
     }
-    let address = fields.iter().position(|it| *it == Some(Field::Address));
-    let Some(address) = address.filter(|index| all[*index].1 < Clarity::Bmc) else {
-        return Ok(fields);
-    };
-
-    // No header names the BMC's address, and the password goes to the one that is chosen here.
-    let cells =
-        |index: usize| rows.iter().filter_map(move |(_, cells)| Some(cells.get(index)?.trim()));
-    let is_rival = |index: &usize| {
-        let header = letters(&headers[*index]);
-        *index != address
-            && fields[*index] != Some(Field::Ignore)
-            && !["gateway", "gw", "mask", "dns", "nameserver", "ntp"]
-                .iter()
-                .any(|it| header.contains(it))
-            && (all[*index].0 == Some(Field::Address) || cells(*index).any(is_address))
-    };
-    let header = headers[address].clone();
-    if let Some(rival) = (0..headers.len()).find(is_rival) {
-        return Err(Unreadable::Ambiguous(Field::Address, header, headers[rival].clone()));
+    // Anywhere but next to the address, `port` may be that of a switch or a power strip.
+    for index in 0..fields.len() {
+        let follows_address = index > 0 && fields[index - 1] == Some(Field::Address);
+        if all[index] == (Some(Field::Port), Clarity::Plain) && !follows_address {
+            fields[index] =
+                options.extra_columns.iter().any(|it| is_same(it, "port")).then_some(Field::Extra);
+        }
     }
-    // NetBox's `IP Address`, which has a prefix length, is the host's.
-    let has_prefix = cells(address).any(|cell| cell.contains('/') && !cell.contains("://"));
-    let others_name_bmc = all.iter().any(|it| it.1 == Clarity::Bmc);
-    if all[address].1 == Clarity::Plain && (has_prefix || others_name_bmc) {
-        return Err(Unreadable::MayBeHost(header));
-    }
+    check_address(headers, &fields, &all, rows)?;
     Ok(fields)
 }
 
-fn is_address(cell: &str) -> bool {
-    let host = cell.split('/').next().unwrap_or_default();
-    let names_bmc = |part: &str| BMC.contains(&part.to_lowercase().as_str());
-    host.parse::<IpAddr>().is_ok()
-        || host.parse::<SocketAddr>().is_ok()
-        || cell.contains("://")
-        || (cell.contains('.') && cell.split(['.', '-']).any(names_bmc))
+/// The password goes to the address. A header that does not name the BMC is therefore trusted only
+/// in a table that describes nothing but BMCs.
+fn check_address(
+    headers: &[String],
+    fields: &[Option<Field>],
+    meanings: &[(Option<Field>, Clarity)],
+    rows: &[(u64, Vec<String>)],
+) -> Result<(), Unreadable> {
+    let address = fields.iter().position(|it| *it == Some(Field::Address));
+    let Some(address) = address.filter(|index| meanings[*index].1 < Clarity::Bmc) else {
+        return Ok(());
+    };
+    let cells =
+        |index: usize| rows.iter().filter_map(move |(_, cells)| Some(cells.get(index)?.trim()));
+    let has_other_columns = fields.iter().enumerate().any(|(index, field)| {
+        matches!(field, None | Some(Field::Extra | Field::Ignore))
+            && cells(index).any(|cell| !cell.is_empty())
+    });
+    let has = |field| fields.contains(&Some(field));
+    let clarity = meanings[address].1;
+    // A list of hosts, such as DHCP reservations, has neither a login nor our own header.
+    let is_for_bmcs = [Field::Username, Field::Password, Field::Driver].into_iter().any(has)
+        || is_same(&headers[address], "address");
+    // NetBox's `IP Address`, which has a prefix length, is the host's.
+    let has_prefix = clarity == Clarity::Plain
+        && cells(address).any(|cell| cell.contains('/') && !cell.contains("://"));
+    let has_clearer_header = meanings.iter().any(|it| it.1 > clarity && it.1 != Clarity::Chosen);
+    if has_other_columns || !is_for_bmcs || has_prefix || has_clearer_header {
+        return Err(Unreadable::MayBeHost(headers[address].clone()));
+    }
+    Ok(())
 }
 
 /// Checks that the options name columns that exist.

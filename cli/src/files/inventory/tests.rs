@@ -1,7 +1,9 @@
 use std::io::{Cursor, Write};
 
+use clap::ValueEnum;
 use serde_json::{Map, Value, json};
 
+use super::columns::{Field, meaning};
 use super::{Machine, Options, Unreadable, machine};
 
 fn machines(bytes: &[u8], options: &Options) -> Vec<(String, Machine)> {
@@ -48,7 +50,7 @@ fn tables_are_read_as_spreadsheets_save_them() {
             .collect();
     for file in [
         "hostname,bmc_ip,bmc_username,bmc_password,mac\nn1,10.0.7.1,root,é;1,52:54:00:ab:00:01\n".as_bytes(),
-        b"sep=;\r\nRack 7, delivery\r\n\r\nHost name;Management IP;iDRAC9 IP;iDRAC MAC;User;Password;PXE MAC\r\nn1;10.1.0.1;10.0.7.1;x;root;\"\xe9;1\";5254.00ab.0001\r\n;;;;;;\r\n",
+        b"\xef\xbb\xbfsep=;\r\nRack 7, delivery\r\n\r\nHost name;Management IP;iDRAC9 IP;iDRAC MAC;User;Password;PXE MAC\r\nn1;10.1.0.1;10.0.7.1;x;root;\"\xc3\xa9;1\";5254.00ab.0001\r\n;;;;;;\r\n",
         &utf16,
     ] {
         assert_eq!(read(file), [expected("redfish", "é;1")]);
@@ -88,7 +90,7 @@ fn the_hosts_address_is_never_taken_for_the_bmcs() {
         assert_eq!(read(table(header).as_bytes())[0][2]["redfish_address"], "10.0.7.1", "{header}");
     }
     for header in ["Fernwartung", "Mgmt IP", "Address", "SP"] {
-        assert!(matches!(refusal(&table(header)), Unreadable::Ambiguous(..)), "{header}");
+        assert!(refusal(&table(header)).to_string().contains("--column"), "{header}");
         let options = Options {
             columns: vec![format!("address={header}").parse().unwrap()],
             ..Options::default()
@@ -97,9 +99,46 @@ fn the_hosts_address_is_never_taken_for_the_bmcs() {
         assert_eq!(inventory.entries[0].1["pm_addr"], "10.0.7.1");
         assert_eq!(inventory.mapping[1], format!("column `{header}`: BMC address"));
     }
-    for table in ["Name,IP Address\nn1,10.1.0.1/24", "Name,IP,BMC password\nn1,10.1.0.1,x"] {
+    for table in [
+        "Name,IP Address\nn1,10.1.0.1/24",
+        "Name,IP,BMC password\nn1,10.1.0.1,x",
+        "hostname,mac,ip_address,netmask,gateway\nn1,525400ab0001,10.1.0.1,255.0.0.0,10.0.0.1",
+        "Hostname,IP\nn1,10.1.0.1",
+        "Hostname,Mgmt IP,BMC User,BMC Password\nn1,10.1.0.1,root,x",
+        "Hostname,IP,Mgmt User,Mgmt Password\nn1,10.1.0.1,root,x",
+        "hostname,mac,ip\nn1,525400ab0001,10.1.0.1",
+        "name,mgmt ip,user,password,os\nn1,10.1.0.1,root,x,debian",
+        "VLAN,address,user,password\n7,10.1.0.1,root,x",
+    ] {
         assert!(matches!(refusal(table), Unreadable::MayBeHost(_)), "{table}");
     }
+}
+
+#[test]
+fn plain_address_is_the_bmcs_in_a_table_of_logins() {
+    let table = b"name,ip,user,password,mac,notes\nn1,10.0.7.1,root,x,525400ab0001,\n";
+    assert_eq!(read(table), [expected("redfish", "x")]);
+}
+
+#[test]
+fn name_of_a_field_is_its_header() {
+    let field_of = |header: &str| meaning(header, &Options::default()).0;
+    for field in Field::value_variants() {
+        // A column that may hold a secret is stored only on request.
+        let expected = Some(*field).filter(|it| ![Field::Extra, Field::Ignore].contains(it));
+        assert_eq!(field_of(&field.to_string()), expected);
+    }
+    assert_eq!(field_of("system_id"), None);
+    let info = |table: &str| read(table.as_bytes()).remove(0)[2].clone();
+    assert_eq!(info("bmc,port,driver\nb,624,ipmi")["ipmi_port"], "624");
+    assert_eq!(info("bmc,ToR,Port,driver\nb,s,12,ipmi"), json!({"ipmi_address": "b"}));
+}
+
+#[test]
+fn table_in_a_code_page_is_refused() {
+    let windows_1250 = b"name,bmc,rack\r\nn1,10.0.7.1,\xa3\xf3d\x9f\r\n";
+    let error = super::read(windows_1250, &Options::default()).unwrap_err().to_string();
+    assert!(error.ends_with("(line 2); save it as UTF-8"), "{error}");
 }
 
 #[test]
