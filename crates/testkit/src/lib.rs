@@ -9,6 +9,7 @@ mod history;
 mod image;
 mod ipmi;
 mod launch;
+mod mime;
 mod nats;
 mod network;
 mod pki;
@@ -26,6 +27,7 @@ pub use image::{
 };
 pub use ipmi::IpmiSimulator;
 pub use launch::ImageCache;
+pub use mime::mime_parts;
 pub use nats::NatsServer;
 pub use network::{BRIDGE, Cut, Host, Network, enter_own_network};
 pub use pki::Pki;

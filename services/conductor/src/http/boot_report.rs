@@ -14,14 +14,14 @@ use bessemer_domain::model::node::Node;
 use bessemer_domain::model::url_secrets::{Purpose, UrlSecrets};
 use bessemer_runtime::tls::Peer;
 use http::StatusCode;
-use serde_json::{Value, json};
 
 use super::drive_error::DriveError;
+use super::vendor_data;
 use crate::cluster::Found;
 use crate::cluster::replica::Replica;
 use crate::cluster::{Cluster, Directory};
 
-/// cloud-init retries after its own timeout.
+/// The system retries after its own timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);
 const URLS_MAX: usize = 8;
 
@@ -39,7 +39,7 @@ async fn report(
     let Ok(found) = directory.node(node).await else {
         return StatusCode::SERVICE_UNAVAILABLE;
     };
-    // A late or repeated call is answered as the first, or cloud-init would retry and then fail.
+    // A late or repeated call is answered as the first, or the system would go on calling.
     let Some(deployment) = found.and_then(|it| awaited(&it, &token)) else { return StatusCode::OK };
     let body = CommandBody::ReportBoot {
         node,
@@ -73,46 +73,15 @@ pub(super) fn url(base: &str, node: &Node, secrets: &UrlSecrets) -> Option<Strin
 pub(crate) fn add_to(files: &mut Files, urls: &[String]) -> Result<(), DriveError> {
     // User data replaces keys of a vendor's cloud-config, but not its scripts.
     let script = script_with(include_str!("boot_report.sh"), urls);
-    // For images that run no vendor scripts. It must not be merged into the user's own.
-    let config = json!({"phone_home": {"url": urls.first(), "post": ["instance_id"], "tries": 3}});
-    let has_own = files.values().any(|file| file.windows(10).any(|it| it == b"phone_home"));
-    let config = (!has_own).then(|| format!("#cloud-config\n{config}\n"));
-    add_vendor_parts(files, &config.into_iter().chain([script]).collect::<Vec<_>>())
+    // The boot hook is for images that run no vendor scripts. The module `phone_home` would leave
+    // cloud-init degraded if a host key is missing or a conductor is down.
+    let hook = format!("#cloud-boothook\n{script}");
+    vendor_data::add_parts(files, &[("bessemer-report-hook", hook), ("bessemer-report", script)])
 }
 
 /// A script with the URLs that it calls.
 pub(super) fn script_with(template: &str, urls: &[String]) -> String {
     template.replace("@URLS@", &urls.join(" ").replace('\'', "%27"))
-}
-
-/// Appends parts for cloud-init to the vendor data of every version on the drive.
-pub(super) fn add_vendor_parts(files: &mut Files, added: &[String]) -> Result<(), DriveError> {
-    let versions = files
-        .keys()
-        .filter(|path| path.starts_with("openstack/"))
-        .filter_map(|path| path.strip_suffix("meta_data.json"));
-    let paths: Vec<_> = versions.map(|directory| format!("{directory}vendor_data.json")).collect();
-    for path in paths {
-        let given = files.get(&path).map(|bytes| serde_json::from_slice(bytes)).transpose();
-        let (mut document, parts) = match given
-            .map_err(|error| DriveError::VendorData { path: path.to_string(), error })?
-        {
-            Some(Value::Object(mut document)) => {
-                let parts = document.remove("cloud-init");
-                (document, parts)
-            }
-            other => (serde_json::Map::new(), other),
-        };
-        let mut parts = match parts {
-            Some(Value::Array(parts)) => parts,
-            None | Some(Value::Null) => Vec::new(),
-            Some(part) => vec![part],
-        };
-        parts.extend(added.iter().map(|part| Value::from(part.as_str())));
-        document.insert("cloud-init".to_owned(), parts.into());
-        files.insert(path, Value::Object(document).to_string().into_bytes().into());
-    }
-    Ok(())
 }
 
 /// Where the node's system can report: at `own`, and at other conductors of its group.
@@ -157,39 +126,4 @@ pub(crate) async fn announce(cluster: Cluster, url: Option<String>) {
     }
     // The conductor stops when one of its tasks ends.
     std::future::pending().await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn given_vendor_data_is_kept() {
-        let file =
-            |path: &str, text: &str| (format!("openstack/latest/{path}"), text.as_bytes().into());
-        let mut files = Files::from([
-            file("meta_data.json", "{}"),
-            file("vendor_data.json", r#"{"a": 1, "cloud-init": "own"}"#),
-        ]);
-        add_to(&mut files, &["http://c/v1/booted/a/b".to_owned()]).unwrap();
-        let document: Value =
-            serde_json::from_slice(&files["openstack/latest/vendor_data.json"]).unwrap();
-        assert_eq!((&document["a"], &document["cloud-init"][0]), (&json!(1), &json!("own")));
-        assert!(document["cloud-init"][1].as_str().unwrap().contains("http://c/v1/booted/a/b"));
-    }
-
-    #[test]
-    fn beside_the_users_phone_home_only_the_script_calls_and_knows_every_conductor() {
-        let given = [("meta_data.json", "{}"), ("user_data", "#cloud-config\nphone_home: {}")];
-        let mut files = Files::from(
-            given.map(|(name, text)| (format!("openstack/latest/{name}"), text.as_bytes().into())),
-        );
-        let urls = ["http://one", "http://two"].map(str::to_owned);
-        add_to(&mut files, &urls).unwrap();
-        let text = String::from_utf8_lossy(&files["openstack/latest/vendor_data.json"]);
-        assert!(
-            urls.iter().all(|url| text.contains(url)) && !text.contains("phone_home"),
-            "{text}"
-        );
-    }
 }

@@ -2,6 +2,10 @@
 # Tells any one of Bessemer's conductors that this system has booted.
 urls='@URLS@'
 
+# As a boot hook, this runs in every boot.
+marker=/var/lib/cloud/instance/bessemer-reported
+[ -e "$marker" ] && exit 0
+
 post() {
     curl --fail --max-time 10 --noproxy '*' --data '' "$1" ||
         http_proxy='' timeout 10 wget -O /dev/null --post-data '' "$1" ||
@@ -11,7 +15,7 @@ urllib.request.urlopen(sys.argv[1], b"", 10)' "$1"
 }
 
 report() {
-    # Vendor scripts run before the user's, and the report is due after both.
+    # This starts before the user's scripts, and the report is due after them.
     while [ -e /run/cloud-init/status.json ] && [ ! -e /run/cloud-init/result.json ]; do
         sleep 1
     done
@@ -24,4 +28,4 @@ report() {
     done
 }
 
-report </dev/null >/dev/null 2>&1 &
+{ report; : >"$marker"; } </dev/null >/dev/null 2>&1 &

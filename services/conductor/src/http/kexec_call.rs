@@ -12,8 +12,9 @@ use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::url_secrets::Purpose;
 use http::StatusCode;
 
-use super::boot_report::{add_vendor_parts, conductor_urls, script_with, status_of};
+use super::boot_report::{conductor_urls, script_with, status_of};
 use super::drive_error::DriveError;
+use super::vendor_data;
 use crate::cluster::replica::Replica;
 use crate::cluster::{Cluster, Directory, Found};
 
@@ -50,5 +51,5 @@ pub(crate) fn add_to(
         bases.iter().map(|it| format!("{it}/v1/started/{}/{token}", node.id)).collect();
     // User data can replace a vendor's `bootcmd`, but not its boot hook.
     let hook = format!("#cloud-boothook\n{}", script_with(include_str!("kexec_call.sh"), &urls));
-    add_vendor_parts(files, &[hook])
+    vendor_data::add_parts(files, &[("bessemer-kexec", hook)])
 }

@@ -10,3 +10,4 @@ pub(crate) mod kickstart;
 pub(crate) mod network_boot;
 pub(crate) mod origin;
 pub(crate) mod ranges;
+mod vendor_data;

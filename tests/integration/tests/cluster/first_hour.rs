@@ -212,15 +212,16 @@ async fn a_local_image_is_uploaded_and_the_deployment_ends_when_the_system_repor
             .unwrap()
         };
         assert_eq!(read("meta_data.json")["public_keys"]["ssh-key-1"], KEY);
-        let parts = &read("vendor_data.json")["cloud-init"];
-        let config = parts[0].as_str().unwrap().strip_prefix("#cloud-config").unwrap();
-        let config: Value = serde_json::from_str(config).unwrap();
-        let url = config["phone_home"]["url"].as_str().unwrap();
+        let parts =
+            bessemer_testkit::mime_parts(read("vendor_data.json")["cloud-init"].as_str().unwrap());
+        assert_eq!(parts[0], format!("#cloud-boothook\n{}", parts[1]));
+        let url = parts[1].split_once("urls='").unwrap().1.split(['\'', ' ']).next().unwrap();
         let guessed = format!("{}/{}", url.rsplit_once('/').unwrap().0, uuid::Uuid::new_v4());
         reqwest::Client::new().post(guessed).send().await.unwrap();
         assert_eq!(cluster.node("m").await.unwrap().status.unwrap().provision_state, "deploying");
         // The script must get past a conductor that is gone.
-        let script = parts[1].as_str().unwrap().replace("urls='", "urls='http://127.0.0.1:1/ ");
+        let script = parts[1].replace("urls='", "urls='http://127.0.0.1:1/ ");
+        let script = script.replace("/var/lib/cloud/instance", cluster.home().to_str().unwrap());
         assert!(std::process::Command::new("sh").args(["-c", &script]).status().unwrap().success());
     };
     let (deployed, ()) = tokio::join!(run(&format!("{deploy} --provide")), boot);

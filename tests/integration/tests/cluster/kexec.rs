@@ -39,7 +39,7 @@ async fn order_preview_and_operation_say_why_the_firmware_boots() {
 
     let vendor_data = drive_file(&cluster.disk(&node), "openstack/latest/vendor_data.json");
     let vendor_data: Value = serde_json::from_slice(&vendor_data).unwrap();
-    let hook = vendor_data["cloud-init"][0].as_str().unwrap();
+    let hook = &bessemer_testkit::mime_parts(vendor_data["cloud-init"].as_str().unwrap())[0];
     assert!(hook.starts_with("#cloud-boothook\n#!/bin/sh"), "{hook}");
     // A call that no deployment waits for must not hold its system.
     let url = hook.split_once("urls='").unwrap().1.split(['\'', ' ']).next().unwrap();
