@@ -112,6 +112,10 @@ class PythonAgent:
                     for device in [] if self._is_stopped.is_set() else self._usable():
                         self._disks[device].erase_metadata()
                 return {}
+            case "image.install_bootloader" if params["root_uuid"] is None:
+                # The machines have no boot entries, but the agent needs its root disk for one.
+                self._choose_root()
+                return {}
             case "standby.prepare_image":
                 return self._write(params["image_info"], params["configdrive"])
         raise CommandError(f"Unknown command: {name}")

@@ -28,6 +28,12 @@ pub enum Purpose<'a> {
     Request,
 }
 
+/// The recorded mode of the machine, or else the one that its node names.
+#[must_use]
+pub fn known(node: &Node) -> Option<BootMode> {
+    node.machine.boot_mode.or_else(|| BootRequest::of(&node.spec).ok()?.mode)
+}
+
 /// The machine's mode, given the one that its BMC shows now.
 #[must_use]
 pub fn of_machine(seen: Option<SeenBoot>, shown: Option<BootMode>) -> Option<BootMode> {

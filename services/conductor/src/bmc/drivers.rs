@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bessemer_domain::State;
 use bessemer_domain::model::ids::{ConductorId, NodeId};
-use bessemer_domain::model::node::{BootMode, BootRequest, HardwareType, Node, PowerState};
+use bessemer_domain::model::node::{HardwareType, PowerState};
+use bessemer_domain::queries::boot_mode;
 use bessemer_hardware::fake::{AgentRunner, Fake};
 use bessemer_hardware::ipmi::Ipmi;
 use bessemer_hardware::redfish::{Redfish, Timeouts};
@@ -106,7 +107,7 @@ impl Drivers for HardwareTypes {
                 Ok(Box::new(machine.on_behalf_of(own.as_str(), epoch.0)))
             }
             (Some(HardwareType::Ipmi), _, Some(driver_info)) => {
-                let mode = state.node(node).and_then(known_boot_mode).map(boot_mode_to_hardware);
+                let mode = state.node(node).and_then(boot_mode::known).map(boot_mode_to_hardware);
                 Ok(Box::new(self.ipmi.machine(driver_info)?.with_boot_mode(mode)))
             }
             (Some(HardwareType::Redfish | HardwareType::Idrac), _, Some(driver_info)) => {
@@ -126,11 +127,6 @@ impl Drivers for HardwareTypes {
             }),
         }
     }
-}
-
-/// The recorded boot mode, or else the one in the node's spec.
-fn known_boot_mode(node: &Node) -> Option<BootMode> {
-    node.machine.boot_mode.or_else(|| BootRequest::of(&node.spec).ok()?.mode)
 }
 
 pub(crate) fn redfish_timeouts(config: &RedfishConfig) -> Timeouts {

@@ -28,7 +28,7 @@ const ADDRESS: &str = "52:54:00:00:04:01";
 const ONE_DISK: &str = r#"
 """Keeps ironic-python-agent to the disks and the interface that it is told."""
 import os
-from ironic_python_agent import hardware
+from ironic_python_agent import efi_utils, hardware
 
 
 def loop_devices(*_, **__):
@@ -45,6 +45,17 @@ def loop_devices(*_, **__):
 hardware.list_all_block_devices = loop_devices
 
 
+def record_boot_entry(device, **_):
+    with open(os.path.expanduser("~/boot-entry"), "w") as entry:
+        entry.write(device)
+    return True
+
+
+# The real function would change the boot entries of the test's host.
+efi_utils.manage_uefi = record_boot_entry
+os.environ["PATH"] = os.path.expanduser("~/bin:") + os.environ["PATH"]
+
+
 class OneDisk(hardware.HardwareManager):
     HARDWARE_MANAGER_NAME = "OneDisk"
     HARDWARE_MANAGER_VERSION = "1"
@@ -58,6 +69,9 @@ class OneDisk(hardware.HardwareManager):
 
     def evaluate_hardware_support(self):
         return hardware.HardwareSupport.SERVICE_PROVIDER
+
+    def get_boot_info(self):
+        return hardware.BootInfo("uefi")
 
     def list_network_interfaces(self):
         return [hardware.NetworkInterface("net0", os.environ["MACHINE_ADDRESS"])]
@@ -152,6 +166,8 @@ fn install_manager(home: &Path) {
     let facts = home.join("one_disk-1.dist-info");
     fs::create_dir_all(&facts).unwrap();
     fs::write(home.join("one_disk.py"), ONE_DISK).unwrap();
+    fs::create_dir(home.join("bin")).unwrap();
+    std::os::unix::fs::symlink("/bin/true", home.join("bin/efibootmgr")).unwrap();
     fs::write(facts.join("METADATA"), "Metadata-Version: 2.1\nName: one_disk\nVersion: 1\n")
         .unwrap();
     fs::write(facts.join("entry_points.txt"), ENTRY_POINTS).unwrap();
@@ -296,6 +312,7 @@ async fn ironic_python_agent_inspects_and_deploys_to_the_hinted_disk_with_a_conf
     };
     cluster.deploy("m", spec).await.unwrap();
     let write = site.until("active").await.status.unwrap().deployment.unwrap().write.unwrap();
+    assert_eq!(fs::read_to_string(site.home.join("boot-entry")).unwrap(), write.device);
     assert_eq!(
         (write.device, write.image_bytes),
         (site.disks[1].0.display().to_string(), IMAGE_BYTES)

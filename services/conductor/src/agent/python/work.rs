@@ -5,7 +5,8 @@ use std::time::Instant;
 
 use bessemer_domain::Reason;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{Deployment, JsonMap, Node, PlanKind};
+use bessemer_domain::model::node::{BootMode, Deployment, JsonMap, Node, PlanKind};
+use bessemer_domain::queries::boot_mode;
 use bessemer_domain::queries::disks::for_python_agent;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as Done;
@@ -75,7 +76,9 @@ pub(super) async fn perform(
             commands.run("deploy.get_deploy_steps", node_and_ports(replica, node)).await?;
             let began = Instant::now();
             let response = commands.run("standby.prepare_image", params).await?;
-            Done::WriteImage(written(replica, node, &response, began))
+            let report = written(replica, node, &response, began);
+            add_boot_entry(replica, node, commands).await?;
+            Done::WriteImage(report)
         }
         // The agent has no command for it. It got the drive with the image, or its deploy steps
         // did.
@@ -142,6 +145,22 @@ pub(super) async fn perform(
         }
     };
     Ok(TaskSucceeded { result: Some(done) })
+}
+
+/// Has the agent make the UEFI boot entry for the disk that it has written. It does nothing if it
+/// has booted by BIOS, so a machine whose mode is unknown gets the command too.
+async fn add_boot_entry(
+    replica: &Replica,
+    node: NodeId,
+    commands: &Commands,
+) -> Result<(), Refusal> {
+    if replica.look(|state| boot_mode::known(state.node(node)?)) == Some(BootMode::Bios) {
+        return Ok(());
+    }
+    // With a root file system, the agent would install GRUB into the image.
+    let params = json!({ "root_uuid": null, "target_boot_mode": "uefi" });
+    commands.run("image.install_bootloader", params).await?;
+    Ok(())
 }
 
 /// A step of the agent's hardware managers.
