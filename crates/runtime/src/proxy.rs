@@ -51,12 +51,16 @@ impl Proxy {
         let url = Url::parse(url).ok().filter(|url| has_scheme && is_server(url));
         let url = url.ok_or(InvalidProxy::Url)?;
         let proxy = reqwest::Proxy::all(url).map_err(|_| InvalidProxy::Url)?;
-        Ok(Self(Some(Box::new(proxy.no_proxy(NoProxy::from_string(&exceptions.join(",")))))))
+        Ok(Self(Some(Box::new(proxy.no_proxy(no_proxy(exceptions))))))
     }
 
     /// The proxy that `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` name for `url`.
     #[must_use]
     pub fn from_environment(url: &Url) -> Option<Self> {
+        let exceptions = ["NO_PROXY", "no_proxy"].map(|it| std::env::var(it).unwrap_or_default());
+        if is_excepted(url.as_str(), &exceptions) {
+            return None;
+        }
         let found = Matcher::from_env().intercept(&url.as_str().parse().ok()?)?;
         let mut proxy = reqwest::Proxy::all(found.uri().to_string()).ok()?;
         if let Some(login) = found.basic_auth() {
@@ -105,8 +109,21 @@ impl ProxyChoice {
 /// Whether a request for `url` bypasses a proxy with these exceptions.
 #[must_use]
 pub fn is_excepted(url: &str, exceptions: &[String]) -> bool {
-    let matcher = Matcher::builder().all("http://proxy").no(exceptions.join(",")).build();
+    let matcher = Matcher::builder().all("http://proxy").no(joined(exceptions)).build();
     url.parse().is_ok_and(|url| matcher.intercept(&url).is_none())
+}
+
+/// These exceptions for a [`reqwest::Proxy`].
+#[must_use]
+pub fn no_proxy(exceptions: &[String]) -> Option<NoProxy> {
+    NoProxy::from_string(&joined(exceptions))
+}
+
+/// hyper-util applies `*` only to names. In curl, Go and Python it also covers addresses.
+fn joined(exceptions: &[String]) -> String {
+    let entries = exceptions.iter().flat_map(|it| it.split(',')).map(str::trim);
+    let entries = entries.map(|it| if it == "*" { "*,0.0.0.0/0,::/0" } else { it });
+    entries.collect::<Vec<_>>().join(",")
 }
 
 fn is_exception(entry: &str) -> bool {
@@ -148,6 +165,15 @@ mod tests {
         }
         for entry in ["", "*.example.org", "10.0.0.0/99", "host:80", "http://host"] {
             assert_eq!(new(entry), Some(InvalidProxy::Exception(entry.to_owned())));
+        }
+    }
+
+    #[test]
+    fn star_excepts_names_and_addresses() {
+        for url in ["http://ironic:6385", "https://10.0.7.1/v1", "http://[fd00::1]:80"] {
+            assert!(is_excepted(url, &["*".to_owned()]), "{url}");
+            assert!(is_excepted(url, &["example.org, *".to_owned()]), "{url}");
+            assert!(!is_excepted(url, &["example.org".to_owned()]), "{url}");
         }
     }
 

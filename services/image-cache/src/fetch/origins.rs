@@ -13,7 +13,7 @@ use bessemer_runtime::deadline;
 use bessemer_runtime::tls::{client_with, public_verifier};
 use http::{HeaderMap, StatusCode, header};
 use reqwest::redirect::Policy;
-use reqwest::{Client, ClientBuilder, NoProxy, Proxy, RequestBuilder, Response};
+use reqwest::{Client, ClientBuilder, Proxy, RequestBuilder, Response};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
@@ -389,7 +389,7 @@ fn client_builder(config: &HttpConfig) -> io::Result<ClientBuilder> {
             http::HeaderValue::from_static("identity"),
         )]));
     if let Some(url) = &config.proxy {
-        let exceptions = NoProxy::from_string(&config.no_proxy.join(","));
+        let exceptions = bessemer_runtime::proxy::no_proxy(&config.no_proxy);
         let proxy =
             Proxy::all(url).map_err(|error| named("http.proxy", without_secrets(url), &error))?;
         client = client.proxy(proxy.no_proxy(exceptions));
