@@ -7,7 +7,7 @@ use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{ConfigDrive, FieldChange, JsonMap};
-use bessemer_wire::mask::CONFIG_DRIVE;
+use bessemer_wire::mask::{CONFIG_DRIVE, MASK};
 use serde_json::Value;
 
 use crate::seal::{Binding, opened_value, sealed};
@@ -57,12 +57,20 @@ pub fn opened_drive(keys: Option<&KeyRing>, drive: &ConfigDrive) -> Result<Confi
     open(keys, &mut drive).map(|()| drive)
 }
 
-/// [`opened_drive`], except that a part whose key is lost stays sealed.
+/// [`opened_drive`] for display. A part that cannot be opened is masked, and the error says why.
 #[must_use]
-pub fn shown_drive(keys: Option<&KeyRing>, drive: &ConfigDrive) -> ConfigDrive {
+pub fn shown_drive(
+    keys: Option<&KeyRing>,
+    drive: &ConfigDrive,
+) -> (ConfigDrive, Option<NotOpened>) {
     let mut drive = drive.clone();
-    open(keys, &mut drive).ok();
-    drive
+    let error = open(keys, &mut drive).err();
+    drive.change_private_parts(|_, part| {
+        if sealed(part).is_some() {
+            *part = MASK.into();
+        }
+    });
+    (drive, error)
 }
 
 /// The config drive that a command brings.
@@ -191,7 +199,9 @@ mod tests {
         let (_file, only_new) = ring(&[&new]);
         let error = only_new.seal_drive(&mut sealed.clone()).unwrap_err();
         assert!(matches!(error, NotOpened::UnknownKey { .. }), "{error}");
-        assert_eq!(shown_drive(Some(&only_new), &sealed), sealed);
+        let (shown, cause) = shown_drive(Some(&only_new), &sealed);
+        assert_eq!((shown.user_data.as_deref(), cause), (Some(MASK), Some(error)));
+        assert!(!json!(shown).to_string().contains("sealed:v1"));
 
         let (_file, both) = ring(&[&new, &old]);
         both.seal_drive(&mut sealed).unwrap();

@@ -1,15 +1,11 @@
 //! Tells from a deployment's config drive that its system will not report its boot.
 
-use std::io::Read;
-
 use bessemer_domain::model::node::{DeploymentSpec, Step};
 use bessemer_proto::v1;
-use flate2::read::GzDecoder;
 use serde_json::Value;
 
 use crate::deployment::spec_to_proto;
-
-const UNZIPPED_BYTES_MAX: u64 = 4 << 20;
+use crate::user_data::unzipped;
 
 /// Why the deployment waits for a call that will not be made. Its BMC may still report the boot.
 #[must_use]
@@ -22,7 +18,7 @@ pub fn obstacle(spec: &DeploymentSpec) -> Option<&'static str> {
     let Some(drive) = spec_to_proto(spec).config_drive.filter(|_| !is_disabled) else {
         return Some("it gets no config drive");
     };
-    user_data(&drive).find_map(of_user_data)
+    user_data(&drive).find_map(|bytes| of_user_data(&unzipped(bytes)))
 }
 
 /// The reason why a system may not call after a kexec. A doubt is enough: it costs only a boot.
@@ -40,11 +36,8 @@ fn user_data(drive: &v1::ConfigDrive) -> impl Iterator<Item = &[u8]> {
 }
 
 fn may_prevent_call(bytes: &[u8]) -> bool {
-    let mut unzipped = Vec::new();
-    let is_zipped =
-        GzDecoder::new(bytes).take(UNZIPPED_BYTES_MAX).read_to_end(&mut unzipped).is_ok();
-    let bytes = if is_zipped { &unzipped } else { bytes };
-    of_user_data(bytes).is_some() || String::from_utf8_lossy(bytes).contains("vendor_data")
+    let bytes = unzipped(bytes);
+    of_user_data(&bytes).is_some() || String::from_utf8_lossy(&bytes).contains("vendor_data")
 }
 
 fn of_user_data(bytes: &[u8]) -> Option<&'static str> {
@@ -62,6 +55,8 @@ fn of_user_data(bytes: &[u8]) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read;
+
     use super::*;
 
     #[test]

@@ -270,6 +270,9 @@ fn config_drive_from_proto(drive: &v1::ConfigDrive) -> Result<ConfigDrive, Inval
     if checked.has_sealed_parts() || contents.any(|it| it.starts_with(SEALED_PREFIX.as_bytes())) {
         return Err(Invalid::new("config_drive", "", "has a sealed value; give its plain form"));
     }
+    if drive.user_data == crate::mask::MASK.as_bytes() {
+        return Err(Invalid::new("config_drive.user_data", "", "is masked; give its plain form"));
+    }
     Ok(checked)
 }
 

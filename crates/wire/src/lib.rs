@@ -48,6 +48,7 @@ pub mod survey;
 pub mod template;
 mod text;
 pub mod time;
+pub mod user_data;
 pub mod volume;
 pub mod words;
 

@@ -1,5 +1,8 @@
 //! Compares a requested deployment with the system on a machine.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+
 use crate::machine::State;
 use crate::model::node::{
     ConfigDrive, DeployInterface, Deployment, DeploymentSpec, DiskHints, ImageChecksum, Node,
@@ -20,6 +23,8 @@ pub struct Comparison {
     pub different: Vec<&'static str>,
     /// The parts that are missing from the record of the system.
     pub unknown: Vec<&'static str>,
+    /// The parts of its config drive that are still sealed, because their key is missing.
+    pub sealed: Vec<&'static str>,
 }
 
 /// What to do with a system, given the deployment that is wanted.
@@ -137,6 +142,15 @@ pub fn compare(state: &State, node: &Node, request: Request<'_>) -> Option<Compa
         note(CHECKSUM, is_same.or_else(|| same_checksum(request, running, listed)));
     }
     // An adoption need not describe more than the source.
+    let own_drive = running.spec.config_drive.clone().unwrap_or_default();
+    let mut sealed = Vec::new();
+    for (part, is_same) in wanted.config_drive.iter().flat_map(|it| drive_parts(it, &own_drive)) {
+        if is_same != Some(true) && own_drive.has_sealed_parts() {
+            sealed.push(part);
+        } else {
+            note(part, is_same.filter(|is_same| *is_same || !system.is_adopted));
+        }
+    }
     for (part, is_same) in other_parts(wanted, running, system.is_adopted) {
         note(part, (is_same || !system.is_adopted).then_some(is_same));
     }
@@ -144,7 +158,7 @@ pub fn compare(state: &State, node: &Node, request: Request<'_>) -> Option<Compa
     note("root device hints", is_same.filter(|is_same| *is_same || !system.is_adopted));
     let is_same = same_steps(request, &running.spec);
     note("deploy steps", is_same.filter(|is_same| *is_same || !system.is_adopted));
-    Some(comparison)
+    Some(Comparison { sealed, ..comparison })
 }
 
 fn same_source(wanted: &DeploymentSpec, running: &DeploymentSpec) -> bool {
@@ -220,17 +234,34 @@ fn same_steps(request: Request<'_>, running: &DeploymentSpec) -> Option<bool> {
     }
 }
 
+fn drive_parts(wanted: &ConfigDrive, own: &ConfigDrive) -> [(&'static str, Option<bool>); 4] {
+    [
+        ("user data", same_user_data(wanted, own)),
+        ("network data", Some(wanted.network_data == own.network_data)),
+        ("meta data", Some(wanted.meta_data == own.meta_data)),
+        ("config drive", Some(wanted.vendor_data == own.vendor_data && wanted.files == own.files)),
+    ]
+}
+
+/// Line ends and byte-order marks are no reason to overwrite a system: its record may have
+/// converted them.
+fn same_user_data(wanted: &ConfigDrive, own: &ConfigDrive) -> Option<bool> {
+    let normalized = |drive: &ConfigDrive| {
+        let bytes = BASE64.decode(drive.user_data.as_ref()?).ok()?;
+        Some(String::from_utf8_lossy(&bytes).replace(['\r', '\u{feff}'], ""))
+    };
+    if wanted.user_data == own.user_data {
+        return Some(true);
+    }
+    (normalized(wanted) != normalized(own)).then_some(false)
+}
+
 fn other_parts(
     wanted: &DeploymentSpec,
     running: &Deployment,
     is_adopted: bool,
-) -> [(&'static str, bool); 6] {
+) -> [(&'static str, bool); 2] {
     let own = &running.spec;
-    let drive = own.config_drive.clone().unwrap_or_default();
-    let drive_has = |same: fn(&ConfigDrive, &ConfigDrive) -> bool| {
-        wanted.config_drive.as_ref().is_none_or(|wanted| same(wanted, &drive))
-    };
-
     // `preserve` applies to one rebuild, and is not a property of the disk.
     let partitions = |spec: &DeploymentSpec| {
         let mut layout = spec.partitions.clone()?;
@@ -250,13 +281,6 @@ fn other_parts(
     let derived = |spec: &DeploymentSpec| options(&spec.clone().with_derived_values());
     let has_same_options = options(wanted) == options(own) || derived(wanted) == derived(own);
     [
-        ("user data", drive_has(|a, b| a.user_data == b.user_data)),
-        ("network data", drive_has(|a, b| a.network_data == b.network_data)),
-        ("meta data", drive_has(|a, b| a.meta_data == b.meta_data)),
-        (
-            "config drive",
-            drive_has(|a, b| (&a.vendor_data, &a.files) == (&b.vendor_data, &b.files)),
-        ),
         ("partitions", partitions(wanted) == partitions(own)),
         ("deployment options", is_same_interface && has_same_options),
     ]

@@ -16,7 +16,7 @@ use bessemer_domain::{Invalid, Reason, State};
 use bessemer_hardware::HardwareError;
 use bessemer_proto::v1;
 use bessemer_runtime::deadline;
-use bessemer_secrets::{KeyRing, shown_drive};
+use bessemer_secrets::{KeyRing, opened_drive};
 use bessemer_wire::{ApiError, deployment, redact};
 
 use crate::operations::api::Api;
@@ -218,8 +218,12 @@ fn requested(
         (Some(given), _) => Some(Ok(given.clone())),
         (None, Some(held)) if !describes_deployment(node) => {
             let mut asked = held.asked();
-            asked.config_drive = asked.config_drive.map(|it| shown_drive(keys, &it));
-            Some(Ok(deployment::spec_to_proto(&asked)))
+            let opened = asked.config_drive.take().map(|it| opened_drive(keys, &it)).transpose();
+            let opened = opened.map_err(|it| Invalid::new("config_drive", "", it.to_string()));
+            Some(opened.map_err(Obstacle::from).map(|drive| {
+                asked.config_drive = drive;
+                deployment::spec_to_proto(&asked)
+            }))
         }
         (None, None) if node.spec.instance_info.is_empty() => None,
         (None, _) => Some(described_deployment(keys, node).map_err(Obstacle::from)),

@@ -4,6 +4,8 @@
 use std::fs;
 use std::process::{Command, Output};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_proto::v1::Node;
 use bessemer_testkit::{Cluster, Options, binary, wait_for, with_partition_table};
 
@@ -86,6 +88,17 @@ async fn drive_with_a_lost_key_stops_a_rebuild_until_it_is_reset() {
     let (cluster, [a, _]) = start().await;
     run(&cluster, "cluster settings seal_config_drives=true");
     run(&cluster, &format!("node deploy a {IMAGE} --user-data=data --wait"));
+    let spec = cluster.node("a").await.unwrap().status.unwrap().deployment.unwrap().spec.unwrap();
+    let source = spec.image.unwrap().source;
+    let manifest = format!(
+        "kind: Node\nmetadata: {{name: a}}\ndeployment:\n  image: {{source: '{source}'}}\n  \
+         config_drive: {{user_data: {}}}\n",
+        BASE64.encode(USER_DATA)
+    );
+    fs::write(cluster.home().join("a.yaml"), manifest).unwrap();
+    let system = async || cluster.node("a").await.unwrap().status.unwrap().system;
+    let deployed = system().await;
+    assert!(run(&cluster, "apply -f a.yaml").contains("is up to date"));
     let other = Command::new(binary("bessemer")).args(["secrets", "key"]).output().unwrap().stdout;
     fs::write(cluster.home().join("secret-keys"), other).unwrap();
     let is_lost = async || match String::from_utf8(try_run(&cluster, "doctor").stdout).unwrap() {
@@ -97,7 +110,14 @@ async fn drive_with_a_lost_key_stops_a_rebuild_until_it_is_reset() {
         let error = refusal(&cluster, &format!("node rebuild a {option}"));
         assert!(error.contains("config_drive.user_data is sealed with key"), "{error}");
     }
-    cluster.until_state("a", "active").await.unwrap();
+    let applied = try_run(&cluster, "apply -f a.yaml");
+    assert!(format!("{applied:?}").contains("user data"), "{applied:?}");
+    let error = refusal(&cluster, "apply -f a.yaml --reinstall");
+    assert!(error.contains("cannot be compared"), "{error}");
+    let status = cluster.until_state("a", "active").await.unwrap().status.unwrap();
+    assert_eq!(system().await, deployed);
+    assert!(status.warnings.iter().any(|it| it.contains("config drive cannot be shown")));
+    assert_eq!(status.deployment.unwrap().spec.unwrap().config_drive.unwrap().user_data, b"******");
     assert!(is_on_disk(&cluster, &a, USER_DATA));
     run(&cluster, &format!("node rebuild a {IMAGE} --reset=config-drive --wait"));
 }

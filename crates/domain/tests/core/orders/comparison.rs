@@ -75,3 +75,24 @@ fn only_a_step_of_the_request_itself_is_a_difference() {
     request.own_steps = &names;
     assert_eq!(compare(&world.state, world.node(), request).unwrap().different, ["deploy steps"]);
 }
+
+fn with_text(user_data: &str) -> DeploymentSpec {
+    let drive = ConfigDrive { user_data: Some(user_data.to_owned()), ..ConfigDrive::default() };
+    DeploymentSpec { config_drive: Some(drive), ..image("os") }
+}
+
+#[test]
+fn line_ends_of_user_data_are_no_known_difference() {
+    // In base64: "a\n", "a\r\n" and "b\n".
+    let world = active(with_text("YQo="));
+    assert_eq!(compared(&world, &with_text("YQ0K")), "/user data");
+    assert_eq!(compared(&world, &with_text("Ygo=")), "user data/");
+}
+
+#[test]
+fn sealed_user_data_is_not_different() {
+    let world = active(with_text("sealed:v1:key:AAAA"));
+    let (wanted, content) = (with_text("YQo="), Content::default());
+    let parts = compare(&world.state, world.node(), Request::new(&wanted, &content)).unwrap();
+    assert_eq!((parts.different, parts.sealed), (vec![], vec!["user data"]));
+}

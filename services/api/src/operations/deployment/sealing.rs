@@ -43,17 +43,24 @@ impl Api {
         if value == Some("true") && self.keys.is_none() { Err(no_keys()) } else { Ok(()) }
     }
 
-    /// The state with the node's config drives as they were requested.
+    /// The state with the node's config drives as they were requested. One whose key is missing
+    /// stays sealed.
     pub(crate) fn with_open_drives(&self, state: &State, node: NodeId) -> State {
-        state.with_open_drives(node, |drive| shown_drive(self.keys.as_ref(), drive))
+        state.with_open_drives(node, |drive| {
+            opened_drive(self.keys.as_ref(), drive).unwrap_or_else(|_| drive.clone())
+        })
     }
 
     /// The node as a message, with its config drive as it was requested.
     pub(crate) fn node_to_proto(&self, state: &State, node: &Node) -> v1::Node {
         let mut message = bessemer_wire::node::to_proto(state, node);
         let stored = node.deployment.as_ref().and_then(|it| it.spec.config_drive.as_ref());
-        let shown = message.status.as_mut().and_then(|it| it.deployment.as_mut()?.spec.as_mut());
-        if let Some((drive, shown)) = self.opened(stored).zip(shown) {
+        let Some(((drive, error), status)) = self.opened(stored).zip(message.status.as_mut())
+        else {
+            return message;
+        };
+        status.warnings.extend(error.map(|it| format!("the config drive cannot be shown: {it}")));
+        if let Some(shown) = status.deployment.as_mut().and_then(|it| it.spec.as_mut()) {
             shown.config_drive = Some(config_drive_to_proto(&drive));
         }
         message
@@ -62,14 +69,14 @@ impl Api {
     /// The rollout with its config drive as it was requested.
     pub(crate) fn with_open_drive<'a>(&self, rollout: &'a Rollout) -> Cow<'a, Rollout> {
         let mut shown = Cow::Borrowed(rollout);
-        if let Some(drive) = self.opened(rollout.spec.deployment.config_drive.as_ref()) {
+        if let Some((drive, _)) = self.opened(rollout.spec.deployment.config_drive.as_ref()) {
             Arc::make_mut(&mut shown.to_mut().spec).deployment.config_drive = Some(drive);
         }
         shown
     }
 
     /// `None` unless the drive is sealed.
-    fn opened(&self, drive: Option<&ConfigDrive>) -> Option<ConfigDrive> {
+    fn opened(&self, drive: Option<&ConfigDrive>) -> Option<(ConfigDrive, Option<NotOpened>)> {
         drive.filter(|it| it.has_sealed_parts()).map(|it| shown_drive(self.keys.as_ref(), it))
     }
 }

@@ -4,8 +4,8 @@ use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{Deployment, ImageChecksum, JsonMap, Node};
 use bessemer_domain::queries::comparison::{Policy, Request, Verdict, compare};
 use bessemer_proto::v1;
-use bessemer_secrets::{Section, node_values};
-use bessemer_wire::{ApiError, json, mask};
+use bessemer_secrets::{Section, node_values, opened_drive};
+use bessemer_wire::{ApiError, json, mask, user_data};
 
 use super::{Api, Freshness, NodeReference, Requester};
 use crate::operations::deployment::pipeline::Purpose;
@@ -73,14 +73,36 @@ impl Api {
             }
             running_digest = self.deployed_source_digest(system.deployment).await;
         }
+        let own_drive = state.system(node).and_then(|it| it.deployment.spec.config_drive.as_ref());
+        if let Some((wanted, own)) = checked.spec.config_drive.as_mut().zip(own_drive)
+            && user_data::has_same_content(wanted, own)
+        {
+            wanted.user_data.clone_from(&own.user_data);
+        }
         let mut request = Request::new(&checked.spec, &checked.content);
         request.own_steps = &own_steps;
         request.running_digest = running_digest.as_deref();
         let comparison = compare(&state, node, request)
             .ok_or_else(|| Invalid::new("node", &node.label(), "has no system to compare with"))?;
+        // Another member may have the key, and find that the system is as it is wanted.
+        if policy == Policy::Doubt
+            && comparison.different.is_empty()
+            && comparison.unknown.is_empty()
+            && !comparison.sealed.is_empty()
+            && let Some(drive) = own_drive
+            && let Err(error) = opened_drive(self.keys.as_ref(), drive)
+        {
+            let reason = format!(
+                "cannot be compared with that of the system: {error}; retry once the key is back, \
+                 or rebuild the node and reset its config drive"
+            );
+            return Err(Invalid::new("deployment.config_drive", "", reason).into());
+        }
         let mut response = v1::DeploymentComparison::default();
         response.different.extend(comparison.different.into_iter().map(str::to_owned));
-        response.unknown.extend(comparison.unknown.into_iter().map(str::to_owned));
+        response
+            .unknown
+            .extend(comparison.unknown.into_iter().chain(comparison.sealed).map(str::to_owned));
         let is_adopted = state.system(node).is_some_and(|it| it.is_adopted);
         let verdict = Verdict::of(&response.different, &response.unknown, is_adopted, policy);
         verdict.as_str().clone_into(&mut response.verdict);
