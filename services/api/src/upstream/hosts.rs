@@ -15,6 +15,9 @@ use super::within;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
+/// That check runs the program of each service.
+const RESTART_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
 fn client(transport: &Transport, host: &Host) -> Result<HostServiceClient<Channel>, Status> {
     let endpoint = transport
         .endpoint(&host.url(ports::MANAGER))
@@ -57,15 +60,22 @@ pub(crate) struct Obstacle {
     pub(crate) message: String,
 }
 
-/// The reason why the host's services would not start again. A host that does not respond has none:
-/// it may need the reboot.
-pub(crate) async fn restart_obstacle(transport: &Transport, host: &Host) -> Option<Obstacle> {
+/// The reason why the host's services would not start again, if there is one. An error is no
+/// verdict: its manager has not answered.
+pub(crate) async fn restart_obstacle(
+    transport: &Transport,
+    host: &Host,
+) -> Result<Option<Obstacle>, Status> {
     let request = bessemer_proto::message!(v1::CheckChangeRequest { restart: true });
-    let status =
-        within(TIMEOUT, client(transport, host).ok()?.check_change(request)).await.err()?;
+    let mut client = client(transport, host)?;
+    let status = match within(RESTART_CHECK_TIMEOUT, client.check_change(request)).await {
+        Ok(_) => return Ok(None),
+        Err(status) if is_refusal(&status) => status,
+        Err(status) => return Err(status),
+    };
     let named = status.metadata().get(FILE_METADATA).and_then(|it| it.to_str().ok());
     let file = named.unwrap_or_else(|| legacy::file_of_objection(status.message())).to_owned();
-    is_refusal(&status).then(|| Obstacle { file, message: status.message().to_owned() })
+    Ok(Some(Obstacle { file, message: status.message().to_owned() }))
 }
 
 /// Each running host's objection to a change, if it has one or does not respond.

@@ -112,7 +112,10 @@ impl HostService for Manager {
             return Ok(Response::new(v1::CheckChangeResponse::default()));
         }
         if restart {
-            for service in Service::ALL {
+            // Only the first obstacle is reported, and a retirement asks about the member's.
+            let mut services = Service::ALL;
+            services.sort_by_key(|it| *it != Service::Member);
+            for service in services {
                 let refused = |it| {
                     let mut status =
                         Status::failed_precondition(format!("{}: {it}", service.file()));

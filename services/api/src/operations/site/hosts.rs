@@ -1,5 +1,6 @@
 //! Hosts: listing, joining and retiring.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -203,22 +204,38 @@ impl Api {
         }
     }
 
-    /// Refuses to rely on a member that runs, but would not start again.
+    /// Refuses to rely on a member that runs, but would not start again or cannot be checked.
     async fn check_others_restart(&self, id: u64) -> Result<(), Invalid> {
+        let refuse = |remedy: String, cause: &str| {
+            let reason = format!("may be needed for the quorum; {remedy}, or use --force: {cause}");
+            Err(Invalid::new("host", &id.to_string(), reason))
+        };
         let site = self.site();
         let others: Vec<_> = site.running_hosts().filter(|it| it.0 != id).collect();
         let checks = others.iter().map(|it| hosts::restart_obstacle(&self.transport, it.1));
-        for ((other, _), obstacle) in others.iter().zip(join_all(checks).await) {
-            if let Some(obstacle) = obstacle.filter(|it| it.file == "api.toml").map(|it| it.message)
-            {
-                let reason = format!(
-                    "may be needed for the quorum; repair or retire host {other} first, or use \
-                     --force: {obstacle}"
-                );
-                return Err(Invalid::new("host", &id.to_string(), reason));
+        let mut silent = BTreeMap::new();
+        for ((other, _), verdict) in others.iter().zip(join_all(checks).await) {
+            match verdict {
+                Ok(Some(obstacle)) if obstacle.file == "api.toml" => {
+                    return refuse(
+                        format!("repair or retire host {other} first"),
+                        &obstacle.message,
+                    );
+                }
+                Ok(_) => {}
+                Err(status) => drop(silent.insert(*other, status)),
             }
         }
-        Ok(())
+        let voters = self.members().await.into_iter().filter(|it| it.voter && it.id != id);
+        let (sound, doubtful): (Vec<_>, Vec<_>) =
+            voters.partition(|it| it.up != Some(false) && !silent.contains_key(&it.id));
+        match doubtful.iter().find_map(|it| silent.get_key_value(&it.id)) {
+            Some((other, status)) if sound.len() <= doubtful.len() => refuse(
+                format!("retry when the manager of host {other} responds"),
+                &format!("host {other} cannot be checked: {}", status.message()),
+            ),
+            _ => Ok(()),
+        }
     }
 
     async fn check_quorum_without(&self, id: u64) -> Result<(), ApiError> {
@@ -271,7 +288,7 @@ impl Api {
     }
 
     /// A host whose NATS server still needs that of the retiring one. Hosts that are down can
-    /// neither give nor take a copy.
+    /// neither give nor take a copy. One whose member is up counts as lagging until it answers.
     async fn lagging_nats_host(&self, retiring: u64) -> Option<u64> {
         let site = self.site();
         let is_server = |id| site.servers(Service::Nats).any(|it| it.0 == id);
@@ -282,9 +299,11 @@ impl Api {
             return None;
         }
         let request = message!(v1::CheckChangeRequest { nats_handover: true });
+        let members = self.members().await;
+        let is_up = |id| members.iter().any(|it| it.id == id && it.up != Some(false));
         let mut lagging = None;
         for (id, objection) in hosts::objections(&self.transport, &site, request).await {
-            match objection.map(|it| hosts::is_refusal(&it)) {
+            match objection.map(|it| hosts::is_refusal(&it) || is_up(id)) {
                 Some(false) if id == retiring => return None,
                 Some(true) if id != retiring && is_server(id) => lagging = Some(id),
                 Some(_) | None => {}

@@ -86,7 +86,8 @@ impl Api {
             return Err(refuse(format!("{file}: {error}")));
         }
         // That status is some seconds old, and a script may have edited a file just now.
-        if let Some(obstacle) = hosts::restart_obstacle(&self.transport, host).await {
+        // A host that does not respond may need the reboot.
+        if let Ok(Some(obstacle)) = hosts::restart_obstacle(&self.transport, host).await {
             return Err(refuse(obstacle.message));
         }
         for member in members.iter().filter(|it| it.up == Some(true)) {

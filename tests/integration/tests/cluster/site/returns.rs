@@ -108,3 +108,19 @@ async fn lost_hosts_stop_after_a_restore_elsewhere_and_a_rotation() {
     site.kill(7);
     assert_eq!(site.start(1).ended(super::LIMIT).await.unwrap().code(), Some(2));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retirement_does_not_rely_on_a_host_whose_manager_is_silent() {
+    let mut site = Site::of(3).await;
+    site.until(1, "doctor", "ok       hosts       3 active").await;
+    site.kill(2);
+    let config = [format!("--config={}", site.path("h2/etc/api.toml").display())];
+    let program = bessemer_testkit::binary("bessemer-api");
+    let mut member =
+        bessemer_testkit::Process::start("member-2", &program, &config, site.home.path()).unwrap();
+    site.until(1, "host retire 3 --timeout 10", "host 2 cannot be checked").await;
+    assert!(!site.must(1, "host list").await.contains("retir"));
+    member.kill();
+    site.serve(2).await;
+    site.until(1, "host retire 3", "is retired").await;
+}
