@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AuthStrategy, KeystoneConfig};
 pub(crate) use options::Timing;
-pub use options::{Options, RaftConfig};
+pub use options::{CleaningConfig, Options, RaftConfig};
 pub use site::{AgentConfig, DeployConfig};
 
 /// The configuration of an API member.

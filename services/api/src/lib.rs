@@ -18,7 +18,7 @@ mod service;
 mod upstream;
 
 pub use bessemer_ledger::{MemberId, backup};
-pub use config::{AgentConfig, Config, DeployConfig, Member, Options, RaftConfig};
+pub use config::{AgentConfig, CleaningConfig, Config, DeployConfig, Member, Options, RaftConfig};
 pub use dashboard::dashboard_routes;
 pub use rest::{AuthStrategy, KeystoneConfig, rest_routes};
 pub use service::{Handle, ServeError, StartError, check, check_with, start, start_on, start_with};

@@ -219,7 +219,10 @@ fn file_settings(
     options: &Options,
 ) -> Result<BTreeMap<String, String>, StartError> {
     options.file_settings(config).map_err(|invalid| StartError::Config {
-        field: if invalid.field == "boot_seconds" { "boot_seconds" } else { "raft" },
+        field: ["boot_seconds", "cleaning"]
+            .into_iter()
+            .find(|it| invalid.field.starts_with(it))
+            .unwrap_or("raft"),
         reason: format!("is invalid: {invalid}"),
     })
 }

@@ -45,7 +45,8 @@ fn translate_config(file: &Path) -> Result<(), Failure> {
         |reason: &dyn std::fmt::Display| Failure::refused(format!("{}: {reason}", file.display()));
     let text =
         input::file_or_stdin(file, input::VALUE_BYTES_MAX).map_err(|error| refuse(&error))?;
-    let options = effective::with_defaults(options(&text).map_err(|reason| refuse(&reason))?);
+    let options = options(&text).map_err(|reason| refuse(&reason))?;
+    let options = effective::with_defaults(options).map_err(|reason| refuse(&reason))?;
     let (files, mut left_out) = translate(&options);
     let warnings = effective::warnings(&options, &mut left_out);
     for (name, table) in files {

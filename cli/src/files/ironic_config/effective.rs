@@ -1,10 +1,7 @@
 //! Ironic's defaults where they differ from ours, and the warnings about what affects data.
 
-use std::collections::BTreeMap;
-
-use super::{LeftOut, converted};
-
-type Options = BTreeMap<(String, String), String>;
+use super::cleaning::{self, Untranslatable};
+use super::{LeftOut, Options, converted};
 
 /// The erase priority is that of ironic-python-agent, which applies while the option is unset.
 const DEFAULTS: [(&str, &str, &str); 4] = [
@@ -18,13 +15,14 @@ const DEFAULTS: [(&str, &str, &str); 4] = [
 const ABOUT_DATA: [&str; 6] =
     ["erase_", "_erase", "shred_", "automated_cleaning_", "clean_step", "configuration_priority"];
 
-pub(crate) fn with_defaults(mut options: Options) -> Options {
+pub(crate) fn with_defaults(mut options: Options) -> Result<Options, Untranslatable> {
     options.retain(|_, value| !value.is_empty());
     for (section, option, value) in DEFAULTS {
         options.entry((section.to_owned(), option.to_owned())).or_insert_with(|| value.to_owned());
     }
     merge_lessee_source(&mut options);
-    options
+    cleaning::resolve(&mut options)?;
+    Ok(options)
 }
 
 /// Ironic has two options for one setting. A file with neither leaves it off, because a lessee can
@@ -48,24 +46,21 @@ pub(crate) fn warnings(options: &Options, left_out: &mut Vec<LeftOut>) -> Vec<St
     };
     let is_off = |option| value("deploy", option, "integer") == Some(Ok(0.into()));
     let mut warnings = Vec::new();
-    if value("conductor", "automated_clean", "boolean").is_some_and(|it| it != Ok(true.into())) {
-        warnings.push(
-            "[conductor] automated_clean is not true, but Bessemer WILL ERASE disks until you run \
-             `bessemer cluster settings --automated-clean false`",
-        );
-    }
-    if value("deploy", "erase_devices_priority", "integer").is_some_and(|it| it.is_ok()) {
-        warnings.push(
-            match (is_off("erase_devices_priority"), is_off("erase_devices_metadata_priority")) {
-                (true, true) => "both erase priorities are 0: cleaning erases nothing",
-                (true, false) => "erase_devices_priority is 0: cleaning erases only the metadata",
-                (false, _) => {
-                    "cleaning erases whole disks, which can take hours, as Ironic does unless \
-                     erase_devices_priority is 0"
-                }
-            },
-        );
-    }
+    let has_runbook = value("conductor", "automated_cleaning_runbook", "string").is_some();
+    warnings.push(
+        match (is_off("erase_devices_priority"), is_off("erase_devices_metadata_priority")) {
+            _ if value("conductor", "automated_clean", "boolean") == Some(Ok(false.into())) => {
+                "automated_clean is false: only nodes that turn it on themselves are cleaned"
+            }
+            (true, true) if has_runbook => "cleaning runs only the runbook, as in Ironic",
+            (true, true) => "both erase priorities are 0: cleaning erases nothing",
+            (true, false) => "erase_devices_priority is 0: cleaning erases only the metadata",
+            (false, _) => {
+                "cleaning erases whole disks, which can take hours, as Ironic does unless \
+             erase_devices_priority is 0"
+            }
+        },
+    );
     if value("conductor", "force_power_state_during_sync", "boolean") == Some(Ok(true.into())) {
         warnings.push(
             "power_sync.force is on, as in Ironic: a machine that is powered on or off by hand is \
@@ -81,7 +76,6 @@ pub(crate) fn warnings(options: &Options, left_out: &mut Vec<LeftOut>) -> Vec<St
             "automatic_lessee is on: an instance's project can rescue, rebuild and undeploy its node",
         )),
     }
-    left_out.retain(|it| it.section != "conductor" || it.option != "automated_clean");
     let is_about_data = |line: &mut LeftOut| ABOUT_DATA.iter().any(|it| line.option.contains(it));
     let untranslated =
         left_out.extract_if(.., is_about_data).map(|line| format!("not translated: {line}"));
@@ -94,7 +88,7 @@ mod tests {
     use super::*;
 
     fn translated(text: &str) -> (String, String, Vec<LeftOut>) {
-        let options = with_defaults(options(text).unwrap());
+        let options = with_defaults(options(text).unwrap()).unwrap();
         let (files, mut left_out) = translate(&options);
         (files["api"].to_string(), warnings(&options, &mut left_out).join("\n"), left_out)
     }
@@ -130,8 +124,11 @@ mod tests {
         let text =
             "[conductor]\nautomated_clean=False\nother=1\n[deploy]\nenable_ata_secure_erase=0";
         let (_, warnings, left_out) = translated(text);
-        assert!(warnings.contains("WILL ERASE") && warnings.contains("enable_ata_secure_erase"));
+        assert!(
+            warnings.contains("automated_clean is false")
+                && warnings.contains("enable_ata_secure_erase")
+        );
         assert_eq!(left_out.len(), 1, "{left_out:?}");
-        assert!(!translated("[conductor]\nautomated_clean = true").1.contains("WILL ERASE"));
+        assert!(!translated("[conductor]\nautomated_clean = true").1.contains("automated_clean"));
     }
 }

@@ -1,5 +1,6 @@
 //! Translates ironic.conf by the table in `ironic_options.tsv`.
 
+mod cleaning;
 pub(crate) mod effective;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,9 @@ const OPTIONS: &str = include_str!("ironic_options.tsv");
 
 const BOOT_SECONDS: &str = "boot_seconds";
 const BOOT_SECONDS_MAX: i64 = 86_400;
+
+/// Values by section and option.
+type Options = BTreeMap<(String, String), String>;
 
 /// A line or a value of `ironic.conf` that cannot be translated.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -74,7 +78,11 @@ pub(crate) fn options(text: &str) -> Result<BTreeMap<(String, String), String>, 
                 .zip(section.clone())
                 .ok_or(OptionError::Line { number })?;
             let key = (section, option.trim().to_owned());
-            found.insert(key.clone(), value.trim().trim_matches(['"', '\'']).to_owned());
+            let value = value.trim().trim_matches(['"', '\'']);
+            // This option can be repeated, and every line counts.
+            let earlier = found.get(&key).filter(|_| key.1 == cleaning::OVERRIDES);
+            let value = earlier.map_or_else(|| value.to_owned(), |it| format!("{it},{value}"));
+            found.insert(key.clone(), value);
             last = Some(key);
         }
     }
@@ -243,8 +251,12 @@ mod tests {
                 let mut table: Table = required.parse().unwrap();
                 insert(&mut table, row[3], converted(sample, row[4]).unwrap());
                 let error = match file {
-                    "api" if matches!(row[3], "boot_seconds" | "automatic_lessee") => {
-                        table.retain(|key, _| key == row[3]);
+                    "api"
+                        if ["boot_seconds", "automat", "cleaning."]
+                            .iter()
+                            .any(|it| row[3].starts_with(it)) =>
+                    {
+                        table.retain(|key, _| row[3].starts_with(key));
                         table.try_into::<bessemer_api::Options>().err()
                     }
                     "api" => table.try_into::<bessemer_api::Config>().err(),

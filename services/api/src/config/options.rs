@@ -36,6 +36,10 @@ pub struct Options {
     pub boot_seconds: Option<u32>,
     /// The site setting of this name: whether an instance's project becomes its node's lessee.
     pub automatic_lessee: Option<bool>,
+    /// The site setting of this name: whether nodes without a setting of their own are cleaned.
+    pub automated_clean: Option<bool>,
+    /// The runbooks of automated cleaning. All keys are also site settings.
+    pub cleaning: CleaningConfig,
     /// The addresses in `members` are new, and replace those in the log. Remove the key once
     /// `bessemer cluster status` shows them. On hosts that `init` set up, `init --move` and the
     /// host manager do both.
@@ -57,6 +61,18 @@ pub struct RaftConfig {
     pub election_timeout_milliseconds: Option<u32>,
 }
 
+/// The `[cleaning]` table.
+#[derive(Debug, Clone, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct CleaningConfig {
+    /// The runbook that automated cleaning runs in addition to the erase steps.
+    pub runbook: Option<String>,
+    /// The runbooks for some resource classes, as CLASS:RUNBOOK,CLASS:RUNBOOK.
+    pub runbook_by_resource_class: Option<String>,
+    /// Whether a node needs one of the runbook's traits to be cleaned with it.
+    pub runbook_validate_traits: Option<bool>,
+}
+
 impl Options {
     /// Reads all keys of a member's file.
     ///
@@ -70,6 +86,8 @@ impl Options {
             "raft",
             "boot_seconds",
             "automatic_lessee",
+            "automated_clean",
+            "cleaning",
             "members_moved",
         ])?;
         let stated =
@@ -85,18 +103,22 @@ impl Options {
         let defaults = Config::new(0, "", Vec::new()).site_settings();
         let mut values = config.site_settings();
         values.retain(|key, value| self.stated.contains(key) || defaults.get(key) != Some(value));
+        let number = |value: Option<u32>| value.map(|it| it.to_string());
+        let flag = |value: Option<bool>| value.map(|it| it.to_string());
         for (key, value) in [
-            (settings::BOOT_SECONDS.name, self.boot_seconds),
-            (settings::HEARTBEAT.name, self.raft.heartbeat_milliseconds),
-            (settings::ELECTION_TIMEOUT.name, self.raft.election_timeout_milliseconds),
+            (settings::BOOT_SECONDS.name, number(self.boot_seconds)),
+            (settings::HEARTBEAT.name, number(self.raft.heartbeat_milliseconds)),
+            (settings::ELECTION_TIMEOUT.name, number(self.raft.election_timeout_milliseconds)),
+            (settings::AUTOMATIC_LESSEE.name, flag(self.automatic_lessee)),
+            (settings::AUTOMATED_CLEAN.name, flag(self.automated_clean)),
+            (settings::RUNBOOK.name, self.cleaning.runbook.clone()),
+            (settings::RUNBOOK_BY_CLASS.name, self.cleaning.runbook_by_resource_class.clone()),
+            (settings::RUNBOOK_TRAITS.name, flag(self.cleaning.runbook_validate_traits)),
         ] {
             if let Some(value) = value {
-                values.insert(key, settings::definition(key)?.parse(&value.to_string())?);
+                values.insert(key, settings::definition(key)?.parse(&value)?);
             }
         }
-        values.extend(
-            self.automatic_lessee.map(|it| (settings::AUTOMATIC_LESSEE.name, it.to_string())),
-        );
         let values = values.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         Timing::of(&Site::default(), &values).check()?;
         Ok(values)
