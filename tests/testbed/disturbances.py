@@ -67,9 +67,9 @@ class Disturbances:
         cluster.crash(member)
         cluster.start_again(member, cluster.programs)
         self.leader()
-        # A member reports the snapshot that it has loaded, and replays only the entries after it.
-        loaded = self._raft(member).get("snapshot_index")
-        check(loaded == index, f"{member} has started from the snapshot of entry {loaded}, not {index}")
+        # A member reports the snapshot that it has loaded. That can have entries that arrived during the request.
+        loaded = self._raft(member)["snapshot_index"]
+        check(loaded >= index, f"{member} has started from the snapshot of entry {loaded}, before {index}")
         cluster.rest("GET", "/v1/conductors", members=[member])
         return f"restarted {member} from its snapshot of entry {index}"
 
