@@ -115,9 +115,10 @@ suite site-recovery full-14 programs "hosts with systemd: loss, upgrade and rest
 suite helm full-15 programs "the Helm chart on three Kubernetes nodes, and its upgrade; needs cgroup v1" tests/helm/run
 suite compose full-15 programs "the cluster in containers, with faults; needs Docker" "deploy/compose/build --debug && tests/compose/run"
 
-# kexec. Two suites, so that each stays within the time limit of CI.
+# kexec. Several suites, so that each stays within the time limit of CI.
 suite kexec full-16 programs "virtual machines: kexec into Debian, with each boot loader and layout" "tests/kexec/run grub boot-partition xfs blscfg systemd-boot uki"
 suite kexec-fallback full-16 programs "virtual machines: one firmware boot after a refused or silent kexec" "tests/kexec/run refused-kernel unknown-variable silent-system killed-conductor own-reset"
+suite debian-13 full-16 programs "virtual machines: a current cloud-init with --kexec and --wait-for-boot" "tests/kexec/run debian-13-kexec debian-13-wait-for-boot"
 
 # Ordinary jobs on a disturbed cluster.
 suite disturbed full-17 programs "all jobs of \`ordinary\`, with restarts and takeovers between their steps" "scripts/python-tests tests/ordinary -n 1 --disturbed"
