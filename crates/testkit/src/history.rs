@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use async_nats::jetstream;
+use async_nats::jetstream::{self, stream::RawMessageErrorKind};
 use bessemer_proto::v1::{Event, GetStatusRequest};
 
 use crate::cluster::Cluster;
@@ -38,7 +38,11 @@ pub async fn assert_stream_complete(cluster: &Cluster) -> anyhow::Result<Vec<Eve
     let by_revision: HashMap<_, _> = events.iter().map(|event| (event.revision, event)).collect();
     let mut newest = HashMap::<String, u64>::new();
     for place in state.first_sequence..=state.last_sequence {
-        let message = stream.get_raw_message(place).await?;
+        let message = match stream.get_raw_message(place).await {
+            // The repair after a power loss leaves positions empty. The messages were counted.
+            Err(error) if error.kind() == RawMessageErrorKind::NoMessageFound => continue,
+            message => message?,
+        };
         let header = |name: &str| -> anyhow::Result<u64> {
             let value = message.headers.get(name).with_context(|| format!("no header {name}"))?;
             Ok(value.as_str().parse()?)

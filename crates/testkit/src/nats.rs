@@ -80,6 +80,12 @@ impl NatsServer {
         Ok(options.connect(self.url()).await?)
     }
 
+    /// The directory with a stream's messages. Its consumers are stored beside it.
+    #[must_use]
+    pub fn messages_directory(&self, stream: &str) -> PathBuf {
+        self.store.join(format!("jetstream/$G/streams/{stream}/msgs"))
+    }
+
     /// Restarts the server with an empty store.
     ///
     /// # Errors

@@ -7,6 +7,7 @@
 //! the ring changes.
 
 pub(crate) mod login;
+mod lost_end;
 mod stream;
 pub(crate) mod target;
 
@@ -139,7 +140,7 @@ async fn publish(publisher: &Publisher, config: &NatsConfig, notices: &mut mpsc:
                 }
             }
             () = std::future::ready(()), if !idle => {
-                let connected = match stream.take() {
+                let connected = match stream.take().filter(EventStream::is_connected) {
                     Some(connected) => Ok(connected),
                     None => EventStream::open(config).await.inspect(|_| {
                         // The stream may have been rolled back, purged or recreated.

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use async_nats::connection::State as Connection;
 use async_nats::jetstream::context::PublishErrorKind;
 use async_nats::jetstream::message::{PublishMessage, StreamMessage};
 use async_nats::jetstream::publish::PublishAck;
@@ -18,7 +19,7 @@ use bessemer_proto::v1::Event;
 use bessemer_wire::time;
 use bytes::Bytes;
 
-use super::login;
+use super::{login, lost_end};
 use crate::config::NatsConfig;
 
 /// The prefix of all subjects in the stream.
@@ -44,8 +45,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Keepalive interval. After two unanswered pings, another server is tried.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The audit then opens a new connection with the current login. Without a limit, a dropped client
-/// would retry its old login for ever.
+/// A client that has reconnected is not used, but it cannot be told not to try. Without a limit, a
+/// dropped one would retry its old login for ever.
 const RECONNECTS_MAX: usize = 10;
 
 /// The size of a limited stream is read again after this many bytes of records.
@@ -105,6 +106,9 @@ pub(super) enum PublishError {
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
+    /// The server may have lost messages meanwhile, so the stream must be opened again.
+    #[error("the connection was interrupted")]
+    Interrupted,
     /// Another publisher won the race.
     #[error("{subject} was published by another conductor meanwhile")]
     Overtaken { subject: String },
@@ -159,12 +163,21 @@ impl EventStream {
             duplicate_window: DUPLICATE_WINDOW,
             ..Config::default()
         };
-        let stream = jetstream
+        let mut stream = jetstream
             .get_or_create_stream(wanted)
             .await
             .map_err(server("create the event stream"))?;
+        lost_end::skip_read_positions(&jetstream, &mut stream).await.map_err(|source| {
+            PublishError::Server { action: "compare the stream with its consumers", source }
+        })?;
         let is_managed = super::target::is_of_hosts(config);
         Ok(Self { client, jetstream, stream, is_managed, room_bytes: 0.into() })
+    }
+
+    /// Whether the connection is the one with which the stream was opened.
+    pub(super) fn is_connected(&self) -> bool {
+        self.client.connection_state() == Connection::Connected
+            && self.client.statistics().connects.load(Ordering::Relaxed) == 1
     }
 
     /// Whether this is still the stream that was opened, and only its own limits have removed
@@ -172,7 +185,8 @@ impl EventStream {
     pub(super) async fn is_whole(&self) -> bool {
         let Ok(now) = self.stream.get_info().await else { return false };
         let opened = self.stream.cached_info();
-        now.created == opened.created
+        self.is_connected()
+            && now.created == opened.created
             && now.config.max_age == opened.config.max_age
             && (is_limited(&now.config)
                 || now.state.first_sequence <= opened.state.first_sequence.max(1))
@@ -249,6 +263,9 @@ impl EventStream {
         cursor: Cursor,
     ) -> Result<Cursor, PublishError> {
         self.reserve(message).await?;
+        if !self.is_connected() {
+            return Err(PublishError::Interrupted);
+        }
         let headers = PublishMessage::build()
             .message_id(format!("{cluster_id}-{}", message.revision))
             .expected_last_subject_sequence(cursor.stream_sequence)

@@ -38,6 +38,7 @@ mod members;
 mod metal3;
 mod metrics;
 mod nats_login;
+mod nats_power_loss;
 mod oidc;
 mod orders;
 mod partition;
