@@ -8,6 +8,7 @@ SAMPLE = {
     "protected-model-replaced-cli",
     "adopted-and-reordered-cli",
     "root-volume-without-wwn-nova",
+    "protected-volume-of-drive-size-cli",
     "aborted-rebuild-cli",
     "unseen-root-beside-blank-disk-nova",
     # The shared site: each depends on what it has recorded of the node's tenants.

@@ -56,7 +56,9 @@ async fn configure(
     let wanted: Vec<_> = requests.iter().map(wanted).collect();
     let keep = Box::pin(protection::for_controller(context, job, &wanted, Vec::new())).await?;
     if !keep.volumes().is_empty() {
-        check_root(requests, &read().await?, keep.volumes())?;
+        // Once only: a root volume that this step has created can look like a protected one.
+        let check = async { check_root(requests, &read().await?, keep.volumes()) };
+        checkpoint::once(context, job, "root_checked", Box::pin(check)).await?;
     }
     let mut needs_restart = deletes && Box::pin(delete_unprotected(context, job, &wanted)).await?;
     let mut root_device = None;
