@@ -1,5 +1,5 @@
-//! What Ironic's automated cleaning erases. Several options decide that together, and a translation
-//! that erased more or less would lose or expose data, so such a one is refused.
+//! Translates the options that together decide what Ironic's automated cleaning erases. A
+//! translation that erased more or less would lose or expose data, so it is refused.
 
 use super::{Options, converted};
 

@@ -77,7 +77,7 @@ pub fn of_node<H: History>(
         events.extend(of_cluster);
         State::initial()
     } else {
-        // What no retained event has changed is still as it was.
+        // A value that no retained event has changed is still as it was.
         let retained = read(history, &Subject::Cluster, present.tip().revision)?;
         if !is_cluster_known_at(created, &retained) {
             return Ok(Err(Dropped::Cluster(node)));

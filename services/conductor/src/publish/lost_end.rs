@@ -57,7 +57,7 @@ async fn furthest_position(stream: &Stream) -> Result<u64, async_nats::Error> {
 
 /// Moves the subject's last message past each position in turn, by storing a copy and deleting the
 /// previous one. A consumer that gets it again sees a redelivery. The newest copy is the one that
-/// stays, because nats-server 2.9 finds no last message of a subject once that one is deleted.
+/// stays: with nats-server 2.9, deleting a subject's last message leads to duplicate events.
 async fn move_last_of(
     jetstream: &JetStream,
     stream: &Stream,
