@@ -29,8 +29,8 @@ from samples import (
     host_storage,
     level_6,
     level_7,
+    level_8,
     qualify,
-    replay,
     signed_url,
     site,
     stored_data,
@@ -60,7 +60,7 @@ def freeze_config(job: Job) -> None:
 
 
 def freeze_cli(job: Job) -> None:
-    write_json(job.output / "cli.json", cli.describe(job.cluster.run, (*cli.PROGRAMS, cli.HOST_MANAGER)))
+    write_json(job.output / "cli.json", cli.describe(job.cluster.run))
 
 
 def freeze_routes(job: Job) -> None:
@@ -115,9 +115,9 @@ PARTS: dict[str, tuple[Callable[[Job], None], tuple[str, ...]]] = {
     "data": (lambda job: stored_data.generate(job.cluster, job.output), ("data.tar.zst", "expected")),
     "deployments": (lambda job: deployments.generate(job.cluster, job.output), ("deployments",)),
     "ambiguous-yaml": (lambda job: deployments.generate_ambiguous(job.cluster, job.output), ("ambiguous-yaml",)),
-    "replay": (lambda job: replay.generate(job.cluster, job.output), ("replay",)),
     "level-6": (lambda job: level_6.generate(job.cluster, job.output), ("level-6",)),
     "level-7": (lambda job: level_7.generate(job.cluster, job.output), ("level-7",)),
+    "level-8": (lambda job: level_8.generate(job.cluster, job.output), ("level-8",)),
     "site": (lambda job: site.generate(job.cluster, job.output), ("site",)),
     "three-hosts": (lambda job: three_hosts.generate(job.cluster, job.output), ("three-hosts",)),
     "host-storage": (lambda job: host_storage.generate(job.cluster, job.output), ("host-storage",)),

@@ -51,8 +51,9 @@ class Level6(ReleaseCase):
     def deployed_image(self, node):
         return self.cluster.json("node", "show", node)["status"]["deployment"]["image"]
 
-    def test_replay_log_alone_then_snapshot_and_restart(self):
-        self.assertCountEqual([it.name for it in self.cluster.dir.glob("original/log/*")], ["log", "log-end", "member"])
+    def test_open_log_then_snapshot_and_restart(self):
+        self.assertEqual(list(self.cluster.dir.glob("original/log/snapshot-*")), [])
+        self.assertEqual((self.cluster.dir / "original/log/events").exists(), self.frozen.name in since("2ab018ff"))
         self.start("original/log")
         self.assert_unchanged("original")
         self.cluster.cli("cluster", "snapshot")

@@ -66,8 +66,9 @@ class Level7(ReleaseCase):
             image = written[:462] + bytes(16) + written[478:]
             self.assertEqual(hashlib.sha256(image).hexdigest(), self.facts["image_sha256"], node)
 
-    def test_replay_log_alone_then_snapshot_and_restart(self):
-        self.assertCountEqual([it.name for it in self.cluster.dir.glob("log/*")], ["log", "log-end", "member"])
+    def test_open_log_then_snapshot_and_restart(self):
+        self.assertEqual(list(self.cluster.dir.glob("log/snapshot-*")), [])
+        self.assertEqual((self.cluster.dir / "log/events").exists(), self.frozen.name in since("2ab018ff"))
         self.start("log")
         self.assert_unchanged()
         self.cluster.cli("cluster", "snapshot")

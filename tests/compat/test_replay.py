@@ -4,10 +4,12 @@ import shutil
 
 from harness import raft_log
 from harness.cluster import Cluster
-from harness.releases import ReleaseCase, read_json
+from harness.releases import ReleaseCase, before, read_json
 
 
 class Replay(ReleaseCase):
+    releases = before("2ab018ff")
+
     def setUp(self):
         self.cluster = self.enterContext(Cluster())
         self.cluster.unpack(self.frozen / "replay/data.tar.zst")

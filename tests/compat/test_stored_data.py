@@ -4,7 +4,7 @@ import hashlib
 import json
 
 from harness import outputs
-from harness.cluster import API, IMAGES, Cluster, address, url
+from harness.cluster import API, IMAGES, Cluster, Level5Cluster, address, url
 from harness.compare import regressions
 from harness.releases import ReleaseCase, read_json, since
 
@@ -126,29 +126,11 @@ class StagedAndUploaded(StoredDataCase):
         self.assert_images_deploy(2)
 
 
-class Level5Cluster(Cluster):
-    """Has the member address, REST links and cleaning priority that the sample was written with."""
-
-    def start(self, service, **settings):
-        member = Level5.api_port
-        self.client_env["BESSEMER_API"] = url(member)
-        stored = {
-            "api": {
-                "listen": address(member),
-                "members": [{"id": 1, "address": address(member)}],
-                "rest_public_endpoint": url(29401),
-                "deploy": {"erase_devices_metadata_priority": 90},
-            },
-            "conductor": {"api_urls": [url(member)]},
-        }
-        super().start(service, **stored.get(service, {}), **settings)
-
-
 class Level5(StoredData, StagedAndUploaded):
     """A second sample of a985217, with the commands and fields that feature level 5 added."""
 
     releases = ("a985217",)
-    sample, api_port, images_port = "level-5", 29400, 29403
+    sample, api_port, images_port = "level-5", Level5Cluster.api_port, Level5Cluster.images_port
     cluster_class = Level5Cluster
 
     def free_node(self, number):

@@ -20,6 +20,8 @@ from testbed.toml import toml_document as toml_document
 API, REST, CACHE, IMAGES, CONDUCTOR, ORIGIN, BOOT = range(27900, 27907)
 API_METRICS, CONDUCTOR_METRICS, CACHE_METRICS, RECORDER, DEVICES = range(27907, 27912)
 PORTS = {"api": API, "api/http": REST, "conductor": CONDUCTOR, "image-cache": CACHE, "image-cache/http": IMAGES}
+# The members of a cluster of three.
+PORTS |= {"api-1": 27913, "api-2": 27914, "api-3": 27915, "api-1/http": 27916, "api-2/http": 27917, "api-3/http": 27918}
 METRICS = {"api": API_METRICS, "conductor": CONDUCTOR_METRICS, "image-cache": CACHE_METRICS}
 
 # The exit status of `bessemer` if no member responds.
@@ -37,9 +39,11 @@ def url(port: int, path: str = "") -> str:
 class Cluster(testbed.cluster.Cluster):
     """A cluster with the addresses, names and directories that the frozen data expects."""
 
+    member_count = 1
+
     def __init__(self, programs: Path = BIN) -> None:
         lock_ports()
-        super().__init__(programs, ports=PORTS, tls=False)
+        super().__init__(programs, members=self.member_count, ports=PORTS, tls=False)
         self.client_env["BESSEMER_ACTOR"] = "anna"
         shutil.copy(Path(__file__).with_name("ipmitool"), self.dir)
         (self.dir / "ramdisk").mkdir()
@@ -62,6 +66,13 @@ class Cluster(testbed.cluster.Cluster):
         if "FAKETIME" in {**self.env, **env}:
             self.callback(clock.remove_files_of, process.pid)
         return process
+
+    def start_together(self, *services: str) -> None:
+        for service in services:
+            self._configure(service, {})
+            self._launch(service, self.programs)
+        for service in services:
+            self._wait_for(service)
 
     def unpack(self, archive: Path) -> None:
         subprocess.run(["tar", "--zstd", "--no-same-owner", "-xf", archive, "-C", self.dir], check=True)
@@ -86,7 +97,28 @@ class Cluster(testbed.cluster.Cluster):
             # The frozen entries would expire otherwise.
             "image-cache": {"data_dir": str(self.dir / "cache"), "cache_ttl_seconds": 0},
         }
-        config = super().config(service) | own[service] | {"metrics_listen": address(METRICS[service])}
+        kind = "api" if service in self.members else service
+        config = super().config(service) | own[kind] | {"metrics_listen": address(METRICS[kind])}
         if service != "image-cache" and (self.dir / "secret-keys").exists():
             config["secret_keys_file"] = "secret-keys"
         return config
+
+
+class Level5Cluster(Cluster):
+    """Has the member address, REST links and cleaning priority that level-5/ was written with."""
+
+    api_port, images_port = 29400, 29403
+
+    def start(self, service: str, env: Mapping[str, str] = {}, **settings: object) -> None:
+        member = self.api_port
+        self.client_env["BESSEMER_API"] = url(member)
+        stored: dict[str, dict[str, object]] = {
+            "api": {
+                "listen": address(member),
+                "members": [{"id": 1, "address": address(member)}],
+                "rest_public_endpoint": url(29401),
+                "deploy": {"erase_devices_metadata_priority": 90},
+            },
+            "conductor": {"api_urls": [url(member)]},
+        }
+        super().start(service, env, **stored.get(service, {}), **settings)

@@ -19,8 +19,6 @@ from testbed.checks import check
 
 AGENT = Path(__file__).with_name("agent")
 PROJECTS = ("red", "blue", "green")
-# The role and name in each service's certificate.
-IDENTITIES = {"api": ("member", "1"), "conductor": ("conductor", "rack1"), "image-cache": ("image-cache", "cache")}
 
 
 class SealedCluster(Cluster):
@@ -29,35 +27,50 @@ class SealedCluster(Cluster):
     def __init__(self, programs: Path = BIN) -> None:
         super().__init__(programs)
         self.env["AGENT_PROGRAM"] = str(programs / "bessemer-agent")
-        self._login = {"BESSEMER_CA_FILE": "pki/ca.pem", "BESSEMER_TOKEN_FILE": "logins/anna"}
+        # The role and name in each service's certificate.
+        self._identities = {member: ("member", str(self.member_id(member))) for member in self.members}
+        self._identities |= {"conductor": ("conductor", "rack1"), "image-cache": ("image-cache", "cache")}
 
     def create_keys(self) -> None:
         self.client_env = {}
         self.cli("pki", "init", "--dir=pki")
-        for role, name in IDENTITIES.values():
+        for role, name in self._identities.values():
             self.cli("pki", "issue", role, name, "--dir=pki", "--host", self.host)
         self.write("secret-keys", self.cli("secrets", "key"))
         self.write("url-key", secrets.token_hex(32) + "\n")
         (self.dir / "logins").mkdir()
-        issued = self.json("token", "issue", "anna", "--role=admin", "--offline")
-        self.write("logins/anna", issued["token"])
-        self.write("tokens", issued["line"] + "\n")
-        self.client_env = self._login | {"BESSEMER_API": self.url("api")}
+        self.add_to_token_file("anna", "--role=admin")
+        self.log_in()
+
+    def add_to_token_file(self, name: str, *options: str) -> None:
+        # Before 0.2.0, every token is issued offline.
+        offline = ["--offline"] if "--offline" in self.cli("token", "issue", "--help") else []
+        issued = self.json("token", "issue", name, *options, *offline)
+        self.write(f"logins/{name}", issued["token"])
+        file = self.dir / "tokens"
+        self.write(file.name, (file.read_text() if file.exists() else "") + issued["line"] + "\n")
+
+    def log_in(self) -> None:
+        self.client_env = {
+            "BESSEMER_API": ",".join(map(self.url, self.members)),
+            "BESSEMER_CA_FILE": "pki/ca.pem",
+            "BESSEMER_TOKEN_FILE": "logins/anna",
+        }
 
     def open_sample(self, sample: Path) -> None:
         """Unpacks a sample. The clock continues from its freeze, so no deadline has passed."""
         self.unpack(sample / "data.tar.zst")
         self.env |= clock.starting_at(read_json(sample / "facts.json")["time"])
-        self.client_env = self._login | {"BESSEMER_API": self.url("api")}
+        self.log_in()
 
     def url(self, listener: str) -> str:
         return f"https://{self.address(listener)}"
 
     def config(self, service: str) -> dict[str, object]:
-        stem = f"{self.dir}/pki/{'-'.join(IDENTITIES[service])}"
+        stem = f"{self.dir}/pki/{'-'.join(self._identities[service])}"
         tls = {"certificate_file": f"{stem}.pem", "key_file": f"{stem}-key.pem", "ca_file": f"{self.dir}/pki/ca.pem"}
         own: dict[str, dict[str, object]] = {
-            "api": {"token_file": "tokens"},
+            **{member: {"token_file": "tokens"} for member in self.members},
             "conductor": {
                 "fake": {"machines_dir": str(self.dir / "machines"), "agent_program": str(AGENT)},
                 "logs": {"dir": str(self.dir / "operation-logs")},
@@ -106,11 +119,12 @@ class SealedCluster(Cluster):
         for project in PROJECTS:
             with self.caller(project):
                 views[project] = self._view()
+        erased = [node for node in ("storage", "spare") if node in views["admin"]["names"]]
         views["site"] = {
             "settings": outputs.settings(self),
             "tokens": self.json("token", "list"),
             "ports": self.json("port", "list"),
-            "erase-reports": {node: self.json("node", "erase-report", node) for node in ("storage", "spare")},
+            "erase-reports": {node: self.json("node", "erase-report", node) for node in erased},
         }
         return views
 

@@ -11,9 +11,7 @@ from typing import Any
 
 from . import help_text
 
-PROGRAMS = ("bessemer", "bessemer-api", "bessemer-conductor", "bessemer-image-cache", "bessemer-agent")
-# Frozen since 37c133d1.
-HOST_MANAGER = "bessemer-host"
+PROGRAMS = ("bessemer", "bessemer-api", "bessemer-conductor", "bessemer-image-cache", "bessemer-agent", "bessemer-host")
 
 # Values of each type that a flag may have, from the most permissive type to the least. The first one that a flag
 # accepts is frozen, so that a change to a narrower or unrelated type is detected.
@@ -80,9 +78,9 @@ class Parser:
         return match[1] if match else flag
 
 
-def describe(run: Run, programs: tuple[str, ...] = PROGRAMS) -> Listing:
+def describe(run: Run) -> Listing:
     listing: Listing = {}
-    pending = list(programs)
+    pending = list(PROGRAMS)
     known: dict[str, dict[str, Any]] = {}  # By help text: many commands share their flags.
     while pending:
         command = pending.pop(0)

@@ -7,12 +7,14 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from .internal import is_internal
+
 # A decoded message: each field name maps to the list of its values.
 Message = dict[str, list[Any]]
 
 
 def describe(root: Path) -> dict[str, str]:
-    """Maps each definition under `root` to the properties that clients depend on.
+    """Maps each public definition under `root` to the properties that clients depend on.
 
     Top-level definitions include their file, because it determines the module name of generated code.
     """
@@ -26,7 +28,7 @@ def describe(root: Path) -> dict[str, str]:
             for method in service.get("method", []):
                 request, response = _side(method, "client", "input"), _side(method, "server", "output")
                 listing[f"rpc {name}.{_get(method, 'name')}"] = f"({request}) returns ({response})"
-    return listing
+    return {name: properties for name, properties in listing.items() if not is_internal(name)}
 
 
 def _types(scope: str, place: str, messages: list[Message], enums: list[Message]) -> Iterator[tuple[str, str]]:

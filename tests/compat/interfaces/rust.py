@@ -14,6 +14,7 @@ from typing import Any
 
 from harness.releases import REPOSITORY
 
+from .internal import is_internal
 from .rust_syntax import Syntax
 
 CRATES = ("bessemer_client", "bessemer_proto")
@@ -26,7 +27,8 @@ def describe(source: Path) -> str:
         subprocess.run([REPOSITORY / "scripts/rustdoc-json", source, output, *CRATES], check=True)
         for name in CRATES:
             document = json.loads(Path(output, f"{name}.json").read_text())
-            lines += (f"const _: () = {{ {use} }};" for use in Crate(document).module(document["root"], name))
+            uses = Crate(document).module(document["root"], name)
+            lines += (f"const _: () = {{ {use} }};" for use in uses if not is_internal(use))
     return "\n".join(lines) + "\n"
 
 
@@ -136,6 +138,7 @@ class Crate:
             parameters = ", ".join(f"{name}: {syntax.type(it)}" for name, it in data["sig"]["inputs"])
             output = syntax.type(data["sig"]["output"])
             members.append(f"fn {item['name']}{generics}({parameters}) -> {output}{where} {{ unreachable!() }}")
+        members = [member for member in members if not is_internal(member)]
         # A mock has only the supertraits that were required, so a new one is noticed.
         derives = "#[derive(Clone, prost::Message)] " if "prost::Message" in syntax.bounds(trait["bounds"]) else ""
         return "\n    ".join([f"{derives}struct Mock {{}} impl {path} for Mock {{", *members, "}"])

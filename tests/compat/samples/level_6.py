@@ -1,8 +1,8 @@
-"""Generates level-6/: the commands, events and state that feature level 6 added.
+"""Generates level-6/: the features that level 6 added, stored at the level of the release.
 
 The archive has two histories, each in two data directories that must report the same outputs:
 
-    original/log        all commands in the log; no snapshot, event files or index
+    original/log        the log and its events; no snapshot. Before 2ab018ff, only the log
     original/snapshot   a snapshot after the last command
     restored/log        a restore of the original's backup, and later commands in the log
     restored/snapshot   a snapshot after the last of those
@@ -331,8 +331,6 @@ def generate(cluster: Cluster, output: Path) -> None:
     log = cluster.dir / "original/log"
     if list(log.glob("snapshot-*")):
         raise RuntimeError("the member took a snapshot, so opening its directory would not replay the commands")
-    for derived in ("events", "index"):
-        shutil.rmtree(log / derived)
     shutil.rmtree(cluster.dir / "machines")
     (cluster.dir / "original/machines").rename(cluster.dir / "machines")
     facts = {"image_bytes": len(IMAGE), "image_sha256": IMAGE_SHA256, "deferred_sha256": deferred_digest}

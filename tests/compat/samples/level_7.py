@@ -1,8 +1,10 @@
 """Generates level-7/: tenants, disk surveys and operations, in a sealed cluster with TLS.
 
+These are the features that level 7 added. They are stored at the level of the release.
+
 The archive has one history in three forms:
 
-    log              all commands in the log; no snapshot, event files or index
+    log              the log and its events; no snapshot. Before 2ab018ff, only the log
     snapshot         a snapshot after the last command
     cluster.backup   a backup after the last command
 
@@ -48,6 +50,10 @@ SETTINGS = (
     "ironic_networking.provisioning_network=access/native_vlan=10",
 )
 
+# The contents of the archive.
+KEYS = ("pki", "logins", "tokens", "secret-keys", "url-key")
+DATA = ("log", "snapshot", "cluster.backup", "cache", "machines", "operation-logs")
+
 # The nodes whose operation logs are expected outputs.
 LOGGED = ("hinted", "rebuild-failed", "disk-replaced")
 
@@ -91,11 +97,14 @@ class Sample:
         with self.cluster.caller(caller):
             self.verbs(nodes, f"deploy {BY_URL} --meta-data user=of-{caller} {options}")
 
-    def add_site(self) -> None:
+    def add_callers(self) -> None:
         roles = {project: f"operator --project {project}" for project in PROJECTS}
         for name, role in (roles | {"otto": "operator", "audrey": "auditor"}).items():
             issued = self.cluster.json("token", "issue", name, "--role", *role.split())
             self.cluster.write(f"logins/{name}", issued["token"])
+
+    def add_site(self) -> None:
+        self.add_callers()
         self.cluster.cli("cluster", "settings", *SETTINGS)
         self.run(f"image prepare {IMAGE_URL} --checksum {IMAGE_SHA256} --name tiny")
 
@@ -246,7 +255,7 @@ class Sample:
         cluster.stop("api")
         if list(cluster.dir.glob("member/snapshot-*")):
             raise RuntimeError("the member took a snapshot, so opening its directory would not replay the commands")
-        shutil.copytree(cluster.dir / "member", cluster.dir / "log", ignore=shutil.ignore_patterns("events", "index"))
+        shutil.copytree(cluster.dir / "member", cluster.dir / "log")
         cluster.start("api")
         # The restart has dropped what is not stored, such as the progress of a boot.
         write_json(target / "expected.json", cluster.outputs())
@@ -278,6 +287,4 @@ def generate(plain: Cluster, output: Path) -> None:
         tip = sample.save(target)
         facts = {"tip": tip, "time": time.time(), "image_bytes": len(IMAGE), "image_sha256": IMAGE_SHA256}
         write_json(target / "facts.json", facts | {"sealed": SEALED})
-        keys = ("pki", "logins", "tokens", "secret-keys", "url-key")
-        data = ("log", "snapshot", "cluster.backup", "cache", "machines", "operation-logs")
-        cluster.pack(target / "data.tar.zst", *keys, *data)
+        cluster.pack(target / "data.tar.zst", *KEYS, *DATA)

@@ -23,8 +23,6 @@ def start(lab: Lab) -> None:
 
 
 def firmware_baselines(lab: Lab) -> None:
-    if not lab.has("firmware status"):
-        return
     start(lab)
     case = lab.case
     lab.prepare(f"node deploy a1 {lab.image('a.raw')} --wait")
@@ -56,8 +54,6 @@ def firmware_baselines(lab: Lab) -> None:
 
 
 def example_orchestrator(lab: Lab) -> None:
-    if not lab.has("rollout release"):
-        return
     start(lab)
     lab.prepare(f"rollout apply {ALL} --runbook CUSTOM_BASELINE --max-in-flight 1 --wait-for-release --name bios")
     hooks = "--drain", "test {name} != b1", "--uncordon", "echo {name}", "--state-dir", "drained"

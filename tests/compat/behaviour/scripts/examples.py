@@ -36,8 +36,6 @@ def manual(lab: Lab) -> None:
 
 
 def tour(lab: Lab) -> None:
-    if not lab.has("image sample"):
-        add_manual_files(lab)
     lab.start_dev()
     run_blocks(lab, "tour.json")
     lab.record("m1 at the end", lab.describe(["m1"])["m1"])
@@ -118,12 +116,9 @@ def programs(lab: Lab) -> None:
     image = f"{URL}/b.raw", lab.name_digest("b.raw")
     run_program(lab, "deploy_with_openstacksdk.py", "m2", "52:54:00:ff:00:02", *image, nodes="m2")
     run_streams(lab)
-    if (EXAMPLES / "subscribe.py").exists():
-        run_subscriber(lab)
-    if (EXAMPLES / "controller.py").exists():
-        run_controller(lab)
-    if (EXAMPLES / "verify_history.py").exists():
-        run_program(lab, "verify_history.py", API, f"{lab.dir}/verified-tip", nodes="m1")
+    run_subscriber(lab)
+    run_controller(lab)
+    run_program(lab, "verify_history.py", API, f"{lab.dir}/verified-tip", nodes="m1")
 
     known = {"deploy.py", "deploy_with_openstacksdk.py", "subscribe.py", "controller.py", "verify_history.py"}
     known.add("orchestrator.py")  # It has a part in baselines.py.
@@ -151,10 +146,7 @@ def record_subjects(lab: Lab, nats: socket.socket) -> None:
 
 
 def run_streams(lab: Lab) -> None:
-    # The streams of 93a28b3b were no gRPC calls, and those before it had no errors of the SDK.
-    checks = ["grpc_errors", "grpc_call", "members"] if lab.target.release != "93a28b3b" else []
-    checks += ["sdk_errors", "sdk_stream"] if lab.target.release not in ("0695960", "a985217") else []
-    for check in ["unary_errors", *checks]:
+    for check in ("unary_errors", "grpc_errors", "grpc_call", "sdk_errors", "sdk_stream"):
         finished = lab.run(lab.target.sdk / "python", HERE / "sdk_calls.py", check, API)
         result = {"exit": finished.returncode, "output": json.loads(finished.stdout or "null")}
         lab.record(f"sdk_calls.py {check}", result | {"log": finished.stderr[-1500:]})

@@ -18,9 +18,8 @@ def operations(lab: Lab) -> None:
     case(f"node deploy n {a} --provide --no-wait --command-id {deployment}")
     case(f"operation show {deployment} --wait", "n", output=shown)
     case(f"operation show {absent}", note="absent")
-    if lab.has("operation cancel"):
-        case(f"operation cancel {deployment}", "n", note="ended")
-        case(f"operation cancel {absent}", note="absent")
+    case(f"operation cancel {deployment}", "n", note="ended")
+    case(f"operation cancel {absent}", note="absent")
     case(f"node logs n --operation {deployment}")
     case("node logs n --source conductor --follow")
     case("node logs absent")
@@ -43,8 +42,7 @@ def operations(lab: Lab) -> None:
         case(f"operation list {options}", output=shown)
     for setting in ("boot_seconds=600", "boot_seconds=0", "allocations.exclude_critical_health=true"):
         case(f"cluster settings {setting}")
-    if lab.has("node rebuild", "--kexec"):
-        case(f"node rebuild n {a} --kexec --wait --no-wait-for-digest", "n")
+    case(f"node rebuild n {a} --kexec --wait --no-wait-for-digest", "n")
 
 
 def checked_manifests(lab: Lab) -> None:

@@ -14,10 +14,8 @@ import grpc
 
 from bessemer import Client, Refused, Unreachable
 from bessemer.v1.event_pb2 import WatchRequest, WatchResponse
-from bessemer.v1.event_pb2_grpc import EventServiceStub
 from bessemer.v1.image_pb2 import PrepareImageRequest
 from bessemer.v1.node_pb2 import GetNodeRequest, ImageSpec
-from bessemer.v1.node_pb2_grpc import NodeServiceStub
 
 API = sys.argv[2]
 CLOSED_PORT = "http://127.0.0.1:1"
@@ -71,16 +69,6 @@ def grpc_call() -> dict[str, object]:
     results["has responses"] = bool(list(finite))
     results["ended"] = [finite.is_active(), finite.done(), finite.code().name, finite.details()]
     return results
-
-
-def members() -> dict[str, object]:
-    from bessemer.members import Members
-
-    channel = Members([CLOSED_PORT, API], None, None, 120)
-    node = NodeServiceStub(channel).GetNode(GetNodeRequest(node="m1"))
-    first = first_revision(channel.follow(lambda: EventServiceStub(channel).Watch(ALL_EVENTS)))
-    channel.close()
-    return {"node": node.metadata.name, "first revision": first, "urls": channel.urls}
 
 
 def sdk_errors() -> dict[str, object]:

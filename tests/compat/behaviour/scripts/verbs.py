@@ -83,8 +83,7 @@ def life_cycle(lab: Lab) -> None:
     case("node undeploy n --dry-run", "n", note="would be refused")
     case("node undeploy n --dry-run", output=["metadata.name"], note="would be refused, as JSON")
     for query in ("show", "history", "firmware", "changes", "health", "erase-report"):
-        if lab.has(f"node {query}"):
-            case(f"node {query} n")
+        case(f"node {query} n")
     case("node manage n", "n")
     case(f"node adopt n {a} --wait", "n")
     case("node maintenance on n --reason fan", "n", fields=["status.maintenance", "status.maintenance_reason"])
@@ -133,20 +132,18 @@ def provide_and_stage(lab: Lab) -> None:
     )
     case("node deploy noop --deploy-interface noop --wait", "noop")
     deploy_large_image(lab)
-    if lab.has("node stage"):
-        lab.add_nodes("s")
-        case(f"node stage s {a} --dry-run", "s")
-        case(f"node stage s {a} --wait", "s", fields=["status.staged_image.source"])
-        case(f"node deploy s {a} --wait", "s")
-        case(f"node stage s {a}", "s", note="in active")
-    if lab.has("node deploy", "--provide"):
-        lab.add_nodes("p q broken1 broken2", "manageable", "--automated-clean true")
-        case(f"node deploy p {a} --provide --dry-run", "p")
-        case(f"node deploy p {a} --provide --wait", "p")
-        case(f"node deploy q {a} --provide", "q")
-        for name, wait in (("broken1", ""), ("broken2", " --wait")):
-            break_cleaning(lab, name)
-            case(f"node deploy {name} {a} --provide{wait}", name, note="the cleaning fails")
+    lab.add_nodes("s")
+    case(f"node stage s {a} --dry-run", "s")
+    case(f"node stage s {a} --wait", "s", fields=["status.staged_image.source"])
+    case(f"node deploy s {a} --wait", "s")
+    case(f"node stage s {a}", "s", note="in active")
+    lab.add_nodes("p q broken1 broken2", "manageable", "--automated-clean true")
+    case(f"node deploy p {a} --provide --dry-run", "p")
+    case(f"node deploy p {a} --provide --wait", "p")
+    case(f"node deploy q {a} --provide", "q")
+    for name, wait in (("broken1", ""), ("broken2", " --wait")):
+        break_cleaning(lab, name)
+        case(f"node deploy {name} {a} --provide{wait}", name, note="the cleaning fails")
 
 
 def break_cleaning(lab: Lab, name: str) -> None:
@@ -161,10 +158,8 @@ def deploy_large_image(lab: Lab) -> None:
     subprocess.run(["sh", "-ec", script], cwd=lab.dir, check=True)
     lab.names["94ecfc720fd7e8a1f37175a314f2aacda88da3293d129879aac7f24b06d54fef"] = "<sha256 of a.raw, padded to 4 GiB>"
     digest = ["status.deployment.image.raw_hash_algo", "status.deployment.image.raw_hash_value"]
-    # 93a28b3b returned before the digest was recorded, or after it.
-    output = [] if lab.target.release == "93a28b3b" else digest
     source = f"--image file://{lab.dir}/large.qcow2 --checksum {lab.name_digest('large.qcow2')}"
-    lab.case(f"node deploy large {source} --wait", "large", output=output)
+    lab.case(f"node deploy large {source} --wait", "large", output=digest)
     lab.wait_until(lambda: lab.nodes()["large"]["status"]["deployment"]["image"].get("raw_hash_value"), "the digest")
     lab.case("node show large", output=digest)
 
@@ -199,10 +194,9 @@ def rebuilds(lab: Lab) -> None:
     case("node rebuild tag --wait", "tag", note="the tag has moved")
     case("node rebuild file --wait", "file", note="the file has changed")
     case(f"node rebuild tag {tag} --wait", "tag")
-    if lab.has("node rebuild", "--reset"):
-        case("node rebuild file --reset content --wait", "file")
-        case("node rebuild same --reset config-drive --wait", "same")
-        case("node rebuild same --expect 0123456789abcdef", "same")
+    case("node rebuild file --reset content --wait", "file")
+    case("node rebuild same --reset config-drive --wait", "same")
+    case("node rebuild same --expect 0123456789abcdef", "same")
 
 
 def manifests(lab: Lab) -> None:
@@ -241,8 +235,7 @@ def manifests(lab: Lab) -> None:
     case("apply -f metal3.yaml", "host")
     write_machine("a.raw", "second")
     case("apply -f metal3.yaml", "host", note="new user data")
-    if lab.has("apply", "--reinstall"):
-        case("apply -f metal3.yaml --reinstall", "host")
+    case("apply -f metal3.yaml --reinstall", "host")
     write_machine("b.raw", "third")
     case("apply -f metal3.yaml", "host", note="new image")
 
@@ -292,9 +285,8 @@ def machine_control(lab: Lab) -> None:
         case(
             f"node {request} --wait", "n", fields=["status.management.indicator", "status.management.virtual_media_url"]
         )
-    if lab.has("node boot-mode"):
-        for request in ("boot-mode bios", "boot-mode uefi", "secure-boot on"):
-            case(f"node {request} n --wait", "n", fields=["status.boot_mode", "status.secure_boot"])
+    for request in ("boot-mode bios", "boot-mode uefi", "secure-boot on"):
+        case(f"node {request} n --wait", "n", fields=["status.boot_mode", "status.secure_boot"])
     case("node console n")
     case("node console absent")
     for switch in ("on", "off"):
@@ -305,12 +297,10 @@ def machine_control(lab: Lab) -> None:
     case("node set n --retired true")
     case("node provide n", "n", note="retired")
     case("node list --retired true", output=["metadata.name"])
-    if lab.has("node accept-machine"):
-        case("node accept-machine n", "n")
-    if lab.has("node vif"):
-        for verb in ("attach", "detach"):
-            case(f"node vif {verb} n 00000000-0000-4000-8000-000000000001", note="without Neutron")
-        case("node vif list n")
+    case("node accept-machine n", "n")
+    for verb in ("attach", "detach"):
+        case(f"node vif {verb} n 00000000-0000-4000-8000-000000000001", note="without Neutron")
+    case("node vif list n")
     case("node delete n", "n")
     resources(lab)
 
@@ -342,7 +332,7 @@ def resources(lab: Lab) -> None:
         if update:
             verb, options = update.split(" ", 1)
             case(f"{kind} {verb} {created} {options}", output=["spec"])
-        if lab.has(f"{kind} show"):
+        if kind != "port":
             case(f"{kind} show {created}", output=["spec", "status"])
         case(f"{kind} list")
         case(f"{kind} delete {created}")
@@ -365,10 +355,8 @@ def images_and_imports(lab: Lab) -> None:
     case("node deploy local --image ./b.raw --wait", "local")
     for command in ("list", "verify a", "pin a", "evict a", "unpin a", "evict a --force", "show absent"):
         case(f"image {command}")
-    if lab.has("image sample"):
-        case("image sample sample.qcow2")
-    if lab.has("import ironic"):
-        imports(lab)
+    case("image sample sample.qcow2")
+    imports(lab)
 
 
 def imports(lab: Lab) -> None:
@@ -397,13 +385,10 @@ def imports(lab: Lab) -> None:
     # This Ironic can be reached only through the proxy.
     hidden = f"import ironic --url {CLOSED_PORT} --dry-run"
     case(hidden)
-    # 93a28b3b ignored the variables.
-    if lab.target.release != "93a28b3b":
-        for variable in ("HTTP_PROXY", "http_proxy", "ALL_PROXY"):
-            case(hidden, env={variable: URL}, note=variable)
-        case(hidden, env={"HTTP_PROXY": URL, "NO_PROXY": "127.0.0.1"}, note="NO_PROXY")
-    if lab.has("import ironic", "--ironic-proxy"):
-        case(f"{hidden} --ironic-proxy {URL}")
+    for variable in ("HTTP_PROXY", "http_proxy", "ALL_PROXY"):
+        case(hidden, env={variable: URL}, note=variable)
+    case(hidden, env={"HTTP_PROXY": URL, "NO_PROXY": "127.0.0.1"}, note="NO_PROXY")
+    case(f"{hidden} --ironic-proxy {URL}")
 
 
 def cluster(lab: Lab) -> None:
@@ -421,20 +406,15 @@ def cluster(lab: Lab) -> None:
         *("event verify --file events.jsonl", "event replay events.jsonl", "cluster backup backup"),
     ):
         case(command)
-    if lab.has("cluster settings"):
-        for command in ("", " cleaning.minimum_level=clear", " --unset cleaning.minimum_level", " unknown=1"):
-            case(f"cluster settings{command}")
-    if lab.has("host list"):
-        case("host list")
-    if lab.has("conductor forget"):
-        case("conductor forget conductor", note="online")
+    for command in ("", " cleaning.minimum_level=clear", " --unset cleaning.minimum_level", " unknown=1"):
+        case(f"cluster settings{command}")
+    case("host list")
+    case("conductor forget conductor", note="online")
     lab.stop("conductor")
     lab.wait_until(lambda: not lab.is_online("conductor"), "the conductor to be offline")
     case("doctor", note="no conductor")
-    if lab.has("version"):
-        case("version")
-    if lab.has("conductor forget"):
-        case("conductor forget conductor")
+    case("version")
+    case("conductor forget conductor")
 
     lab.stop("api")
     restore = f"cluster restore backup --data-dir restored --member-id 1 --address {lab.address('api')}"
@@ -442,12 +422,10 @@ def cluster(lab: Lab) -> None:
     case(restore, note="again")
     lab.start("api", data_dir="restored", secret_keys_file="keys")
     case("node list", "n", note="restored")
-    if lab.has("cluster release"):
-        case("cluster holds")
-        case("cluster release --all", "n")
-    if lab.has("cluster recover"):
-        lab.stop("api")
-        case("cluster recover --data-dir restored")
+    case("cluster holds")
+    case("cluster release --all", "n")
+    lab.stop("api")
+    case("cluster recover --data-dir restored")
 
 
 def access_with_tls(lab: Lab) -> None:
@@ -474,13 +452,12 @@ def access_with_tls(lab: Lab) -> None:
     lines = issue("anna", "operator")
     use("anna", "node list", "not in the token file")
     lines += issue("bob", "reader")
-    if lab.has("token revoke"):
-        issue("carl", "reader", " --offline")
-        use("carl", "node list", "offline")
-        issue("dora", "reader")
-        case("token list", output=["name"])
-        case("token revoke dora")
-        use("dora", "node list", "revoked")
+    issue("carl", "reader", " --offline")
+    use("carl", "node list", "offline")
+    issue("dora", "reader")
+    case("token list", output=["name"])
+    case("token revoke dora")
+    use("dora", "node list", "revoked")
     lab.stop("api")
     lab.start("api", token_file=lab.write("tokens", lines))
     for name in ("bob", "anna"):
