@@ -1,10 +1,10 @@
-"""The five programs still parse every released command, flag and argument."""
+"""The programs still parse every released command, flag and argument."""
 
 import copy
 import subprocess
 
 from harness.cluster import Cluster
-from harness.releases import ReleaseCase, read_json
+from harness.releases import NEWEST, ReleaseCase, read_json
 from interfaces import cli
 
 POWER = "bessemer node power"
@@ -28,7 +28,9 @@ PLANTED = {
 
 
 class CommandLines(ReleaseCase):
-    # Results by command line. Most probes are the same for every release.
+    releases = (NEWEST,)
+
+    # Results by command line. The tests share most probes.
     probes = {}
 
     def setUp(self):

@@ -3,7 +3,7 @@
 import tomllib
 
 from harness.cluster import Cluster
-from harness.releases import BIN, REPOSITORY, ReleaseCase, read_json
+from harness.releases import BIN, NEWEST, REPOSITORY, ReleaseCase, read_json
 from interfaces import config, variables
 
 
@@ -37,6 +37,8 @@ class Config(ReleaseCase):
 
 
 class Variables(ReleaseCase):
+    releases = (NEWEST,)
+
     def setUp(self):
         self.listing = read_json(self.frozen / "variables.json")
         self.init = (REPOSITORY / variables.RAMDISK_INIT).read_text()

@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import re
 import subprocess
 import sys
 import tempfile
@@ -39,8 +40,8 @@ class Tooling(unittest.TestCase):
 
     def test_frozen_rust_files_are_compiled(self):
         test = (REPOSITORY / "crates/client/tests/compat/main.rs").read_text()
-        for release in RELEASES[1:]:
-            self.assertIn(f"/frozen/{release}/api.rs", test)
+        included = re.findall(r"/frozen/([\w.+-]+)/api\.rs", test)
+        self.assertEqual(included, [file.parent.name for file in FROZEN.glob("*/api.rs")])
 
     def test_verify_detects_changed_and_missing_files(self):
         files = {name: self.dir / name for name in ("changed", "kept", "missing")}

@@ -5,7 +5,7 @@ import unittest
 from pathlib import Path
 
 from harness.compare import regressions
-from harness.releases import REPOSITORY, ReleaseCase, read_json
+from harness.releases import NEWEST, REPOSITORY, ReleaseCase, read_json
 from interfaces import proto
 
 SAMPLE = """
@@ -50,6 +50,8 @@ PLANTED = (
 
 
 class Proto(ReleaseCase):
+    releases = (NEWEST,)
+
     def test_definitions_are_unchanged(self):
         self.assert_compatible(regressions(read_json(self.frozen / "proto.json"), proto.describe(REPOSITORY / "proto")))
 

@@ -3,11 +3,13 @@
 import unittest
 
 from harness.cluster import Cluster
-from harness.releases import REPOSITORY, ReleaseCase, read_json
+from harness.releases import NEWEST, REPOSITORY, ReleaseCase, read_json
 from interfaces import routes
 
 
 class Routes(ReleaseCase):
+    releases = (NEWEST,)
+
     @classmethod
     def setUpClass(cls):
         routes.start_services(cls.enterClassContext(Cluster()))

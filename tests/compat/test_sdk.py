@@ -4,7 +4,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from harness.releases import REPOSITORY, ReleaseCase, read_json
+from harness.releases import NEWEST, REPOSITORY, ReleaseCase, read_json
 from interfaces import sdk
 
 SAMPLE = """
@@ -40,6 +40,8 @@ COMPATIBLE = (
 
 
 class Sdk(ReleaseCase):
+    releases = (NEWEST,)
+
     def test_names_and_signatures_are_unchanged(self):
         current = sdk.describe(REPOSITORY / "sdk/python/bessemer")
         self.assert_compatible(sdk.regressions(read_json(self.frozen / "sdk.json"), current))

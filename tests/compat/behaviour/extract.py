@@ -15,7 +15,7 @@ TOML = re.compile(r"\[|\S+ = ")
 
 
 def extract(source: Path, output: Path) -> None:
-    _write(output / "tour.json", tour_blocks(source))
+    _write(output / "tour.json", shell_blocks(TOUR, (source / TOUR).read_text(encoding="utf-8")))
 
     manual: dict[str, dict[str, str]] = {}
     for page in manual_pages(source):
@@ -28,25 +28,13 @@ def extract(source: Path, output: Path) -> None:
             shutil.copyfile(program, output / program.name)
 
 
-def tour_blocks(source: Path) -> dict[str, dict[str, str]]:
-    if (source / TOUR).exists():
-        return shell_blocks(TOUR, (source / TOUR).read_text(encoding="utf-8"))
-    # Up to 0.3.0, the tour is a section of the README.
-    readme = (source / "README.md").read_text(encoding="utf-8")
-    start = readme.index("\n## A short tour")
-    # Empty lines replace the text before the tour, which keeps the line numbers.
-    tour = "\n" * readme.count("\n", 0, start) + readme[start : readme.index("\n## ", start + 1)]
-    return shell_blocks("README.md", tour)
-
-
 def _write(file: Path, examples: object) -> None:
     # The scripts read these files uncompressed.
     file.write_text(json.dumps(examples, indent=1, ensure_ascii=False) + "\n", encoding="utf-8")
 
 
 def manual_pages(source: Path) -> list[str]:
-    # 0695960 has no constant for its two pages.
-    pages = re.search(r"(?:GUIDE_PAGES: &\[&str\] = &|for name in )\[(.*?)\]", (source / GUIDE_TEST).read_text(), re.S)
+    pages = re.search(r"GUIDE_PAGES: &\[&str\] = &\[(.*?)\]", (source / GUIDE_TEST).read_text(), re.S)
     if not pages:
         raise RuntimeError(f"{GUIDE_TEST} has no list GUIDE_PAGES")
     return [f"docs/{name}" for name in re.findall(r'([\w/-]+\.md)"', pages[1])]

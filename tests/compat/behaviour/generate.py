@@ -33,7 +33,7 @@ def generate(programs: Path, source: Path, release: Path, output: Path) -> None:
     cases: list[str] = []
     all_parts, context = parts(frozen), multiprocessing.get_context("fork")
     with tempfile.TemporaryDirectory() as scratch, ProcessPoolExecutor(CONCURRENCY, context) as pool:
-        target = Target(release.name, release / "cli.json", programs, sdk.install(source, Path(scratch)))
+        target = Target(programs, sdk.install(source, Path(scratch)))
         for part, recording in zip(all_parts, pool.map(partial(record, target), all_parts), strict=True):
             if recording.error:
                 raise RuntimeError(f"the part {part.name} failed:\n{recording.error}")
@@ -46,7 +46,7 @@ def generate(programs: Path, source: Path, release: Path, output: Path) -> None:
             cases += recording.results
 
     not_run = runpy.run_path(str(frozen / "verbs.py"))["NOT_RUN"]
-    if missing := uncovered(read_json(target.commands), [*cases, *not_run]):
+    if missing := uncovered(read_json(release / "cli.json"), [*cases, *not_run]):
         raise RuntimeError(f"run these commands in behaviour/scripts, or add them to NOT_RUN: {', '.join(missing)}")
 
 

@@ -1,6 +1,6 @@
 """The environment of a frozen script: a cluster, images, and a record of results.
 
-The scripts of all releases call this module, so its names and the recorded keys must stay.
+The frozen scripts call this module, so its names and the recorded keys must stay.
 """
 
 import hashlib
@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any
 
 from harness import processes  # noqa: F401 (extends the module search path)
-from harness.releases import read_json
 
 # isort: split
 from testbed import redfish
@@ -43,11 +42,8 @@ VARIABLE_TEXT = {
 
 @dataclass(frozen=True)
 class Target:
-    """A release, and the programs to run its scripts with."""
+    """What the scripts run against."""
 
-    release: str
-    # The release's cli.json.
-    commands: Path
     programs: Path
     # The directory of a Python installation with the SDK: see `sdk.install`.
     sdk: Path
@@ -63,7 +59,6 @@ class Lab(Cluster):
         self.env["BESSEMER_CONTEXTS_FILE"] = str(self.dir / "contexts.toml")
         self.machines = self.dir / "machines"
         self.origin = origin.Origin()
-        self._commands = read_json(target.commands)
         # Maps text that varies, or is unreadable, to its replacement in the results.
         self.names = {str(self.dir): "<dir>"}
         self._ports_created = 0
@@ -106,11 +101,6 @@ class Lab(Cluster):
         url = redfish.Bmc(self, redfish.System(), login=("root", "secret")).url
         self.names[url] = "<bmc>"
         return url
-
-    def has(self, command: str, flag: str = "") -> bool:
-        """Whether the release has the command and flag. The programs under test may have more."""
-        description = self._commands.get(f"bessemer {command}")
-        return description is not None and (not flag or flag in description["flags"])
 
     def name_digest(self, file: str) -> str:
         """Returns the SHA-256 of a file. Results have the file's name in its place."""

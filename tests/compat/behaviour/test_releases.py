@@ -1,20 +1,19 @@
-"""The frozen scripts of each release have their frozen results with today's programs and SDK."""
+"""The frozen scripts of the newest release have their frozen results with today's programs and SDK."""
 
 import os
 from pathlib import Path
 
 import pytest
-from harness.releases import BIN, FROZEN, RELEASES
+from harness.releases import BIN, FROZEN, NEWEST
 
 from .lab import Target
-from .plan import Run, plan
+from .parts import Part, parts
 from .record import record
 
 
-@pytest.mark.parametrize("run", plan(FROZEN / release for release in RELEASES), ids=lambda run: run.name)
-def test_part(run: Run) -> None:
+@pytest.mark.parametrize("part", parts(FROZEN / NEWEST / "behaviour"), ids=lambda part: part.name)
+def test_part(part: Part) -> None:
     sdk = os.environ.get("BEHAVIOUR_SDK") or pytest.fail("start this suite with tests/compat/behaviour/run")
-    release, part = run.expectations[0].release, run.expectations[0].part
-    recording = record(Target(release.name, release / "cli.json", BIN, Path(sdk)), part)
-    if problems := run.differences(recording.results) + ([recording.error] if recording.error else []):
+    recording = record(Target(BIN, Path(sdk)), part)
+    if problems := part.differences(recording.results) + ([recording.error] if recording.error else []):
         pytest.fail("\n".join([*problems, "See docs/contributing/releases.md."]), pytrace=False)

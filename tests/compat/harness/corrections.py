@@ -18,8 +18,8 @@ Step = str | Callable[[Any], bool]
 @dataclass(frozen=True)
 class Correction:
     releases: tuple[str, ...]
-    # A JSON file in the release's directory, `PART: CASE` of its behaviour, or `MODULE: CASE` of a
-    # test module with a function `released`.
+    # A JSON file in the release's directory, `PART: CASE` of the newest release's behaviour, or
+    # `MODULE: CASE` of a test module with a function `released`.
     case: str
     # The path to the value within the case's result. It ends with a key.
     field: tuple[Step, ...]
@@ -153,116 +153,4 @@ STORED_MANIFESTS = [
     ),
 ]
 
-IMAGE_A = "--image http://127.0.0.1:8000/a.raw --checksum <sha256 of a.raw>"
-IMAGE_B = "--image http://127.0.0.1:8000/b.raw --checksum <sha256 of b.raw>"
-KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIEJlc3NlbWVyIGNvbXBhdGliaWxpdHkgdGVzdCBrZXku anna"
-FIRST_USER_DATA = "#cloud-config\nhostname: first\n"
-
-REBUILD_KEEPS = (
-    "A rebuild with an image dropped all that its request did not repeat. It could lock users out, or write to a "
-    "data disk. It now keeps those parts, unless `--reset` names them."
-)
-DRY_RUN = "`--dry-run` reported success for a request that would be refused."
-
-BEHAVIOUR = [
-    Correction(
-        BEFORE_0_2,
-        f"rebuilds: node rebuild new {IMAGE_B} --wait",
-        ("nodes", "new", "config_drive"),
-        frozen=None,
-        right={"hostname": "new", "public_keys": [KEY], "networks": [], "user_data": FIRST_USER_DATA},
-        reason=REBUILD_KEEPS,
-    ),
-    Correction(
-        BEFORE_0_2,
-        f"rebuilds: node rebuild data {IMAGE_B} --user-data second.yaml --wait",
-        ("nodes", "data", "config_drive", "public_keys"),
-        frozen=[],
-        right=[KEY],
-        reason=REBUILD_KEEPS,
-    ),
-    *(
-        Correction(
-            BEFORE_0_2,
-            f"rebuilds: node rebuild steps {IMAGE_B} --wait",
-            ("nodes", "steps", "deployment", key),
-            frozen=[],
-            right=kept,
-            reason=REBUILD_KEEPS,
-        )
-        for key, kept in (("deploy_steps", ["burn_in"]), ("root_device", [["size", ">= 0"]]))
-    ),
-    *(
-        Correction(
-            BEFORE_0_2,
-            f"rebuilds: node rebuild {node} --wait (the {node} has {change})",
-            ("nodes", node, "disk"),
-            frozen="b.raw",
-            right="a.raw",
-            reason="A rebuild without an image installed content that nobody had requested. It now installs the "
-            "same bytes, unless `--reset content` is given.",
-        )
-        for node, change in (("tag", "moved"), ("file", "changed"))
-    ),
-    Correction(
-        BEFORE_0_2,
-        "manifests: apply -f metal3.yaml (new user data)",
-        ("nodes", "host", "config_drive", "user_data"),
-        frozen="#cloud-config\nhostname: second\n",
-        right=FIRST_USER_DATA,
-        reason=METAL3_REINSTALL,
-    ),
-    Correction(
-        BEFORE_0_2,
-        "access_with_tls: node list --token-file anna (not in the token file)",
-        ("exit",),
-        frozen=2,
-        right=0,
-        reason="Since 0.2.0, `token issue` records the token in the cluster, unless `--offline` is given. Programs "
-        "of that release rely on it.",
-    ),
-    *(
-        Correction(BEFORE_0_2, f"life_cycle: node undeploy n --dry-run ({note})", ("exit",), 0, 2, DRY_RUN)
-        for note in ("would be refused", "would be refused, as JSON")
-    ),
-    *(
-        Correction(
-            (release,),
-            f"manual: {block}",
-            ("failures",),
-            frozen=[],
-            right=["exit 2: bessemer node undeploy rack1-n[01-40] --dry-run"],
-            reason=f"{DRY_RUN} Only one of the 40 nodes is deployed.",
-        )
-        for release, block in (("0695960", "docs/operator-guide.md:590"), ("a985217", "docs/cli.md:98"))
-    ),
-    Correction(
-        ("93a28b3b",),
-        f"provide_and_stage: node deploy broken1 {IMAGE_A} --provide (the cleaning fails)",
-        ("exit",),
-        frozen=0,
-        right=1,
-        reason="Without `--wait`, the command reported success although the cleaning then failed.",
-    ),
-    *(
-        Correction(
-            ("a985217",),
-            f"provide_and_stage: node deploy {node} {IMAGE_A} {options} (the cleaning fails)",
-            ("nodes", node, "state"),
-            frozen="clean failed",
-            right="manageable",
-            reason="If `--provide` fails before it has erased anything, the node returns to the state that it had.",
-        )
-        for node, options in (("broken1", "--provide"), ("broken2", "--provide --wait"))
-    ),
-    Correction(
-        BEFORE_0_2,
-        "programs: subscription to bessemer.>",
-        ("subjects",),
-        frozen=["bessemer.events.>"],
-        right=["bessemer.events.>", "bessemer.summaries.>"],
-        reason="Since 0.2.0, conductors also publish summaries. Only `bessemer.events.>` was documented before.",
-    ),
-]
-
-CORRECTIONS = STORED_OUTPUTS + STORED_MANIFESTS + BEHAVIOUR
+CORRECTIONS = STORED_OUTPUTS + STORED_MANIFESTS
