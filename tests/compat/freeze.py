@@ -8,33 +8,37 @@ docs/contributing/releases.md.
 """
 
 import argparse
+import itertools
 import re
 import shutil
 import subprocess
 import sys
 import tempfile
 import tomllib
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
 from behaviour import generate as behaviour
 from harness import checksums
 from harness.cluster import Cluster
-from harness.releases import FROZEN, INPUTS, REPOSITORY, write_json
+from harness.releases import FROZEN, INPUTS, RELEASES, REPOSITORY, write_json
 from interfaces import cli, config, proto, routes, rust, sdk, variables
 from samples import (
     access,
     deployments,
     host_storage,
+    killed,
     level_6,
     level_7,
     level_8,
+    oracle,
     qualify,
     signed_url,
     site,
     stored_data,
     three_hosts,
+    upgraded,
 )
 
 
@@ -47,6 +51,8 @@ class Job:
     release: Path
     # An empty directory for the files of this part.
     output: Path
+    # By earlier release, the oldest first: the directory with its programs.
+    earlier: Mapping[str, Path]
 
 
 def freeze_config(job: Job) -> None:
@@ -94,6 +100,17 @@ def freeze_behaviour(job: Job) -> None:
     behaviour.generate(job.cluster.programs, job.source, job.release, job.output)
 
 
+def freeze_oracle(job: Job) -> None:
+    earlier = itertools.takewhile(lambda name: name != job.release.name, RELEASES)
+    oracle.generate(job.cluster, [*(FROZEN / name for name in earlier), job.release], job.output)
+
+
+def freeze_upgraded(job: Job) -> None:
+    if len(job.earlier) < 2:
+        sys.exit("the part `upgraded` needs at least two earlier releases: name each with --earlier")
+    upgraded.generate({**job.earlier, job.release.name: job.cluster.programs}, job.output)
+
+
 def by_frozen_name(directory: Path, release: str) -> dict[str, Path]:
     """Returns the files of `directory` by the repository paths that they have once frozen."""
     prefix = (FROZEN / release).relative_to(REPOSITORY)
@@ -121,6 +138,7 @@ PARTS: dict[str, tuple[Callable[[Job], None], tuple[str, ...]]] = {
     "site": (lambda job: site.generate(job.cluster, job.output), ("site",)),
     "three-hosts": (lambda job: three_hosts.generate(job.cluster, job.output), ("three-hosts",)),
     "host-storage": (lambda job: host_storage.generate(job.cluster, job.output), ("host-storage",)),
+    "killed": (lambda job: killed.generate(job.cluster, job.output), ("killed",)),
     "qualify": (lambda job: qualify.generate(job.cluster, job.output), ("qualify.tar.gz",)),
     "access": (lambda job: access.generate(job.cluster, job.output), ("access.tar.zst",)),
     "signed-url": (lambda job: signed_url.generate(job.cluster, job.output), ("signed-url.tar.zst",)),
@@ -133,7 +151,11 @@ PARTS: dict[str, tuple[Callable[[Job], None], tuple[str, ...]]] = {
     "rust": (freeze_rust, ("api.rs",)),
     "behaviour": (freeze_behaviour, ("behaviour",)),
     "checksums": (freeze_checksums, (checksums.NAME,)),
+    "oracle": (freeze_oracle, ("oracle",)),
+    "upgraded": (freeze_upgraded, ("upgraded",)),
 }
+# The other parts are the proof of a later conversion, and are frozen only on request.
+DEFAULT_PARTS = [part for part in PARTS if part not in ("oracle", "upgraded")]
 
 
 def main() -> None:
@@ -144,18 +166,33 @@ def main() -> None:
     target.add_argument("--trial", action="store_true", help="check this tool and its inputs, and keep nothing")
     parser.add_argument("--source", type=Path, default=REPOSITORY, help="the release's source tree (default: this one)")
     parser.add_argument("--into", type=Path, default=FROZEN, help="parent of the release's directory")
-    parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS, help="parts to generate (default: all)")
+    parser.add_argument(
+        "--only",
+        nargs="+",
+        choices=PARTS,
+        default=DEFAULT_PARTS,
+        help="parts to generate (default: all but oracle and upgraded)",
+    )
+    parser.add_argument(
+        "--earlier",
+        nargs=2,
+        action="append",
+        default=[],
+        metavar=("RELEASE", "BIN"),
+        help="an earlier release and its programs, for the part upgraded; repeat it, the oldest first",
+    )
     arguments = parser.parse_args()
     programs, source = arguments.bin.resolve(), arguments.source.resolve()
+    earlier = {name: Path(directory).resolve() for name, directory in arguments.earlier}
     if arguments.trial:
         with tempfile.TemporaryDirectory() as parent:
-            freeze(programs, source, Path(parent, "trial"), arguments.only)
+            freeze(programs, source, Path(parent, "trial"), arguments.only, earlier)
     elif re.fullmatch(r"\w[\w.+-]*", arguments.release):
         release = arguments.into.resolve() / arguments.release
         refuse_to_overwrite(release, arguments.only)
         if source == REPOSITORY and subprocess.run([REPOSITORY / "scripts/test", "--status"]).returncode != 0:
             sys.exit("refusing to freeze the working tree: not every tier of tests has passed on this commit")
-        freeze(programs, source, release, arguments.only)
+        freeze(programs, source, release, arguments.only, earlier)
     else:
         parser.error("the release name must be usable as a directory name")
 
@@ -168,7 +205,9 @@ def refuse_to_overwrite(release: Path, parts: Collection[str]) -> None:
         sys.exit(f"refusing to overwrite frozen files in {release}: {', '.join(existing)}")
 
 
-def freeze(programs: Path, source: Path, release: Path, only: Collection[str]) -> None:
+def freeze(
+    programs: Path, source: Path, release: Path, only: Collection[str], earlier: Mapping[str, Path] = {}
+) -> None:
     refuse_to_overwrite(release, only)
     parts = {name: part for name, part in PARTS.items() if name in only}
     is_finished = (release / checksums.NAME).exists()
@@ -178,7 +217,7 @@ def freeze(programs: Path, source: Path, release: Path, only: Collection[str]) -
         # A part that fails leaves nothing behind.
         with Cluster(programs) as cluster, tempfile.TemporaryDirectory() as scratch:
             output = Path(scratch)
-            generate(Job(cluster, source, release, output))
+            generate(Job(cluster, source, release, output, earlier))
             if is_finished:
                 sums = f"{checksums.NAME}.{part}"
                 (output / sums).write_text(checksums.render(by_frozen_name(output, release.name)))
