@@ -1,7 +1,7 @@
 """Generates killed/: three members, a conductor, a cache and their machines, killed under load.
 
-The last acknowledged writes are in the logs, but their events are in no member's files. The run is
-repeated until that is so. Every release can run it.
+The logs end with acknowledged writes whose events are in no member's files, and with refused orders.
+The run is repeated until that is so. Every release can run it.
 """
 
 import itertools
@@ -10,15 +10,14 @@ import shutil
 import threading
 import time
 import uuid
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from functools import partial
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
+from queue import SimpleQueue
 from typing import Any
 
-from harness import outputs
+from harness import outputs, raft_log
 from harness.cluster import Cluster
 from harness.compare import regressions
 from harness.history import revision_of, stored_events
@@ -31,16 +30,19 @@ from testbed import web
 from .common import IMAGE_SHA256, IMAGE_URL, await_state, origin
 from .stored_data import AVAILABLE, Fleet
 
-ATTEMPTS = 25
-WRITERS = 6
-UPDATES_PER_NODE = 11
+ATTEMPTS = 40
+WRITERS = 9
+UPDATES_PER_NODE = 16
 # The pause between a writer's requests, until the last moments. It keeps the sample small.
-PAUSE_SECONDS = 0.4
-BURST_SECONDS = 0.3
+PAUSE_SECONDS = 0.2
+BURST_SECONDS = 0.5
+# Longer than a member delays its events, so that the requests after it start a new delay.
+LULL_SECONDS = 0.2
 
 # In the order of their deployments. The first two end before the kill.
 MACHINES = tuple(f"machine-{number}" for number in range(1, 8))
 RUNNING_MIN = 3
+WITHOUT_EVENT_MIN = 3
 # By node: an order that its state does not allow.
 REFUSED = {"unmanaged": "provide", "machine-1": "active"}
 
@@ -54,10 +56,11 @@ class Load:
 
     def __init__(self, cluster: ThreeMembers) -> None:
         self.cluster = cluster
-        self.is_hurried, self.is_over = threading.Event(), threading.Event()
+        self.is_hurried, self.may_send, self.is_over = threading.Event(), threading.Event(), threading.Event()
+        self.may_send.set()
+        self.successes: SimpleQueue[str] = SimpleQueue()
         # By id: the name and `extra` of a node, as far as they were acknowledged.
         self.nodes: dict[str, dict[str, Any]] = {}
-        self.refusals = 0
         self.tips: list[str] = []
 
     def connect(self, number: int) -> HTTPConnection:
@@ -66,6 +69,7 @@ class Load:
     def send(self, connection: HTTPConnection, method: str, path: str, body: object) -> int:
         """Returns the status, which is 503 for a request without a response."""
         self.is_hurried.wait(PAUSE_SECONDS)
+        self.may_send.wait()
         try:
             connection.request(method, path, json.dumps(body), web.HEADERS)
             response = connection.getresponse()
@@ -73,6 +77,8 @@ class Load:
         except (OSError, HTTPException):
             connection.close()
             return 503
+        if response.status < 300:
+            self.successes.put(method)
         return response.status
 
     def write(self, writer: int) -> None:
@@ -93,19 +99,34 @@ class Load:
                         break
                     extra[key] = value
 
-    def order_in_vain(self) -> None:
-        with closing(self.connect(0)) as connection:
+    def order_in_vain(self, client: int) -> None:
+        with closing(self.connect(client)) as connection:
             for node, target in itertools.cycle(REFUSED.items()):
                 if self.is_over.is_set():
                     return
                 status = self.send(connection, "PUT", f"/v1/nodes/{node}/states/provision", {"target": target})
                 if status < 300:
                     raise RuntimeError(f"the order `{target}` for {node} was accepted")
-                self.refusals += status < 500
 
     def deploy(self, *machines: str) -> None:
         for machine in machines:
             self.cluster.rest("PUT", f"/v1/nodes/{machine}/states/provision", {"target": "active"})
+
+    def order_last(self) -> None:
+        with closing(self.connect(0)) as connection:
+            self.send(connection, "PUT", f"/v1/nodes/{MACHINES[-1]}/states/provision", {"target": "active"})
+
+    def kill_in_volley(self, pool: ThreadPoolExecutor) -> None:
+        """Has all clients send at once, and kills the cluster as soon as enough have succeeded."""
+        self.may_send.clear()
+        pool.submit(self.order_last)
+        time.sleep(LULL_SECONDS)
+        self.successes = SimpleQueue()
+        self.may_send.set()
+        methods: list[str] = []
+        while "PUT" not in methods or len(methods) <= WITHOUT_EVENT_MIN:
+            methods.append(self.successes.get(timeout=60))
+        self.cluster.kill_all()
 
     def read_tip(self) -> None:
         self.tips.append(outputs.chain_tip(self.cluster))
@@ -113,25 +134,24 @@ class Load:
     def run(self) -> None:
         """Kills the cluster at the end. Two members take a snapshot on the way, at different times."""
         cluster = self.cluster
-        clients: list[Callable[[], None]] = [partial(self.write, writer) for writer in range(WRITERS)]
-        with ThreadPoolExecutor(WRITERS + 1) as pool:
+        with ThreadPoolExecutor(WRITERS + len(MEMBERS) + 1) as pool:
             try:
-                running = [pool.submit(client) for client in clients]
+                running = [pool.submit(self.write, writer) for writer in range(WRITERS)]
                 for member, machine in zip(MEMBERS[:2], MACHINES, strict=False):
                     self.deploy(machine)
                     self.read_tip()
                     cluster.cli("cluster", "snapshot", members=[member])
                     await_state(cluster, machine, "active")
-                running.append(pool.submit(self.order_in_vain))
+                running += [pool.submit(self.order_in_vain, client) for client in range(len(MEMBERS))]
                 self.deploy(*MACHINES[2:4])
                 self.read_tip()
                 self.deploy(*MACHINES[4:-1])
                 self.is_hurried.set()
                 time.sleep(BURST_SECONDS)
-                self.deploy(MACHINES[-1])
-                cluster.kill_all()
+                self.kill_in_volley(pool)
             finally:
                 self.is_over.set()
+                self.may_send.set()
         for client in running:
             client.result()
 
@@ -149,6 +169,7 @@ def generate(plain: Cluster, output: Path) -> None:
 
 def _attempt(cluster: ThreeMembers, target: Path) -> None:
     _prepare(cluster)
+    refusing = [cluster.rest("GET", f"/v1/nodes/{node}")["uuid"] for node in REFUSED]
     load = Load(cluster)
     load.run()
     killed_at = time.time()
@@ -158,8 +179,10 @@ def _attempt(cluster: ThreeMembers, target: Path) -> None:
     text = json.dumps(events)
     values = [value for node in load.nodes.values() for value in node["extra"].values()]
     without_event = [value for value in values if json.dumps(value) not in text]
-    if not without_event or not load.refusals:
-        raise Unsuitable(f"{len(without_event)} writes lack an event, and {load.refusals} orders were refused")
+    tail = max((_tail(cluster.dir / member, events) for member in MEMBERS), key=len)
+    refused = [it for it in tail if any(node in json.dumps(it) for node in refusing)]
+    if len(without_event) < WITHOUT_EVENT_MIN or not refused:
+        raise Unsuitable(f"{len(without_event)} writes and {len(refused)} refused orders follow the last event")
     if revision_of(load.tips[-1]) > events[-1]["revision"]:
         raise Unsuitable("the last tip is not stored")
     archive = cluster.dir / "data.tar.zst"
@@ -188,6 +211,13 @@ def _attempt(cluster: ThreeMembers, target: Path) -> None:
     write_json(target / "facts.json", facts)
     write_json(target / "node-list.json", nodes)
     shutil.copy(archive, target)
+
+
+def _tail(data_dir: Path, events: list[Any]) -> list[Any]:
+    """Returns the uncompressed commands that follow the last one with a stored event."""
+    stored = {event["command_id"] for event in events}
+    newest_first = reversed(list(raft_log.commands(data_dir)))
+    return list(itertools.takewhile(lambda command: command["id"] not in stored, newest_first))
 
 
 def written(nodes: list[Any]) -> dict[str, Any]:
