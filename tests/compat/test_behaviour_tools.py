@@ -41,6 +41,11 @@ class Corrections(unittest.TestCase):
             with self.assertRaises(ValueError):
                 entry.apply(result)
 
+    def test_apply_replaces_selected_items(self):
+        result = {"warnings": ["other", "old"]}
+        Correction(("1.0",), "case", ("warnings", lambda text: text == "old"), "old", "new", "reason").apply(result)
+        self.assertEqual(result, {"warnings": ["other", "new"]})
+
 
 OK = {"exit": 0}
 

@@ -1,7 +1,6 @@
-"""The current build replays frozen deployment commands, and `bessemer apply` recognises frozen deployments."""
+"""The current build opens frozen deployments, and `bessemer apply` recognises them."""
 
 import itertools
-import shutil
 
 from harness import outputs
 from harness.cluster import Cluster
@@ -24,7 +23,7 @@ class Deployments(ReleaseCase):
         self.cluster.unpack(self.sample / "data.tar.zst")
         self.assertEqual(list(self.cluster.dir.glob("member/snapshot-*")), [])
 
-    def assert_replayed(self):
+    def test_open_data_directory(self):
         self.cluster.start("api")
         self.assert_compatible(outputs.compare(self.cluster, self.sample / "expected"))
         self.cluster.cli("event", "verify", "--against", read_json(self.sample / "expected/facts.json")["tip"])
@@ -42,14 +41,6 @@ class Deployments(ReleaseCase):
             for name, steps in plan.items()
             if steps
         }
-
-    def test_replay_log_against_stored_events(self):
-        self.assert_replayed()
-
-    def test_replay_log_without_events_and_index(self):
-        for derived in ("events", "index"):
-            shutil.rmtree(self.cluster.dir / "member" / derived)
-        self.assert_replayed()
 
     def test_apply_plans_no_change(self):
         self.cluster.start("api")

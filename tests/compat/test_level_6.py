@@ -51,14 +51,14 @@ class Level6(ReleaseCase):
     def deployed_image(self, node):
         return self.cluster.json("node", "show", node)["status"]["deployment"]["image"]
 
-    def test_open_log_then_snapshot_and_restart(self):
-        self.assertEqual(list(self.cluster.dir.glob("original/log/snapshot-*")), [])
-        self.assertEqual((self.cluster.dir / "original/log/events").exists(), self.frozen.name in since("2ab018ff"))
-        self.start("original/log")
+    def test_open_then_snapshot_and_restart(self):
+        # The earlier logs have no events; see test_conversion.py.
+        data_dir = "original/log" if self.frozen.name in since("2ab018ff") else "original/snapshot"
+        self.start(data_dir)
         self.assert_unchanged("original")
         self.cluster.cli("cluster", "snapshot")
         self.cluster.stop("api")
-        self.start("original/log")
+        self.start(data_dir)
         self.assert_unchanged("original")
 
     def test_open_snapshot(self):

@@ -66,14 +66,14 @@ class Level7(ReleaseCase):
             image = written[:462] + bytes(16) + written[478:]
             self.assertEqual(hashlib.sha256(image).hexdigest(), self.facts["image_sha256"], node)
 
-    def test_open_log_then_snapshot_and_restart(self):
-        self.assertEqual(list(self.cluster.dir.glob("log/snapshot-*")), [])
-        self.assertEqual((self.cluster.dir / "log/events").exists(), self.frozen.name in since("2ab018ff"))
-        self.start("log")
+    def test_open_then_snapshot_and_restart(self):
+        # The earlier log has no events; see test_conversion.py.
+        data_dir = "log" if self.frozen.name in since("2ab018ff") else "snapshot"
+        self.start(data_dir)
         self.assert_unchanged()
         self.cluster.cli("cluster", "snapshot")
         self.cluster.stop("api")
-        self.start("log")
+        self.start(data_dir)
         self.assert_unchanged()
 
     def test_open_snapshot_and_operation_logs(self):
@@ -152,7 +152,9 @@ class Level7(ReleaseCase):
                 cluster.verbs(node, f"rebuild {BY_URL}", status=REFUSED)
             cluster.verbs("leased for-lessee by-rest", "rebuild")
             cluster.command("allocation renew --group pool")
-            cluster.verbs("pool-2", f"deploy {BY_URL} --allocation pool-2")
+            # A group's allocations get their nodes in any order.
+            allocation = self.expected["admin"]["nodes"]["pool-2"]["status"]["allocation_id"]
+            cluster.verbs("pool-2", f"deploy {BY_URL} --allocation {allocation}")
         self.assert_runs_image("handed-over", "leased", "for-lessee", "by-rest", "pool-2")
 
     def test_sample_holds_commands_events_and_sealed_keys(self):

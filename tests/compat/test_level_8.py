@@ -31,6 +31,8 @@ class Level8(ReleaseCase):
     def assert_unchanged(self):
         self.assert_compatible(regressions(read_corrected(self.sample / "expected.json"), self.cluster.outputs()))
         firmware = read_corrected(self.sample / "firmware.json")
+        # This is the revision of the whole history, which a conversion extends.
+        del firmware["status"]["revision"]
         self.assert_compatible(regressions(firmware, level_8.firmware(self.cluster)))
         self.assert_chain_has_tip()
 

@@ -1,6 +1,4 @@
-"""Replay rejects the commands that a release rejected, and matches the same regular expressions."""
-
-import shutil
+"""The commands that a release rejected stay without effect, and its regular expressions match as before."""
 
 from harness import raft_log
 from harness.cluster import Cluster
@@ -19,7 +17,7 @@ class Replay(ReleaseCase):
     def traits(self, node):
         return sorted(self.cluster.json("node", "show", node)["spec"].get("traits", []))
 
-    def assert_replayed(self):
+    def assert_opens(self):
         self.cluster.start("api")
         self.cluster.cli("event", "export", "events.jsonl")
         events = (self.cluster.dir / "events.jsonl").read_text(encoding="utf-8")
@@ -35,13 +33,8 @@ class Replay(ReleaseCase):
         self.assertIn("management.clear_job_queue", str(commands["clear-job-queue"]))
         self.assertEqual("clear-job-queue" in self.facts["rejected"], self.frozen.name == "0695960")
 
-    def test_replay_log_without_events_and_index(self):
-        for derived in ("events", "index"):
-            shutil.rmtree(self.cluster.dir / "member" / derived)
-        self.assert_replayed()
-
-    def test_replay_log_against_stored_events_then_inspect(self):
-        self.assert_replayed()
+    def test_open_then_inspect(self):
+        self.assert_opens()
         self.cluster.start("conductor")
         self.cluster.cli("node", "set", "other", "--extra", f"label={self.facts['label']}")
         self.cluster.cli("node", "inspect", "other", "--wait", "--timeout", 120)

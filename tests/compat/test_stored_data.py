@@ -138,10 +138,6 @@ class Level5(StoredData, StagedAndUploaded):
         self.cluster.cli("node", "power", "off", f"idle-{number}", "--wait", "--timeout", 60)
         return f"idle-{number}"
 
-    def test_replay_log_without_events_and_index(self):
-        self.cluster.start("api", data_dir="log-only")
-        self.cluster.cli("event", "verify", "--against", self.facts["log_only_tip"])
-
     def test_apply_plans_no_change(self):
         self.cluster.start("api")
         plan = self.cluster.json("apply", "--dry-run", "-f", "fleet.yaml")

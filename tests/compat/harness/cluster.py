@@ -109,9 +109,9 @@ class Level5Cluster(Cluster):
 
     api_port, images_port = 29400, 29403
 
-    def start(self, service: str, env: Mapping[str, str] = {}, **settings: object) -> None:
-        member = self.api_port
-        self.client_env["BESSEMER_API"] = url(member)
+    @classmethod
+    def stored_settings(cls, service: str) -> dict[str, object]:
+        member = cls.api_port
         stored: dict[str, dict[str, object]] = {
             "api": {
                 "listen": address(member),
@@ -121,4 +121,8 @@ class Level5Cluster(Cluster):
             },
             "conductor": {"api_urls": [url(member)]},
         }
-        super().start(service, env, **stored.get(service, {}), **settings)
+        return stored.get(service, {})
+
+    def start(self, service: str, env: Mapping[str, str] = {}, **settings: object) -> None:
+        self.client_env["BESSEMER_API"] = url(self.api_port)
+        super().start(service, env, **self.stored_settings(service), **settings)

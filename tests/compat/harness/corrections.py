@@ -21,7 +21,7 @@ class Correction:
     # A JSON file in the release's directory, `PART: CASE` of the newest release's behaviour, or
     # `MODULE: CASE` of a test module with a function `released`.
     case: str
-    # The path to the value within the case's result. It ends with a key.
+    # The path to the value within the case's result. It ends with a key, or selects the items to replace.
     field: tuple[Step, ...]
     frozen: object
     right: object
@@ -36,11 +36,15 @@ class Correction:
                 parents = [parent[step] for parent in parents]
             else:
                 parents = [item for parent in parents for item in parent if step(item)]
-        found = [parent[key] for parent in parents]
+        if isinstance(key, str):
+            places: list[tuple[Any, str | int]] = [(parent, key) for parent in parents]
+        else:
+            places = [(parent, index) for parent in parents for index, item in enumerate(parent) if key(item)]
+        found = [parent[place] for parent, place in places]
         if not found or any(value != self.frozen for value in found):
             raise ValueError(f"the correction of `{self.case}` expects {self.frozen!r}, and found {found}")
-        for parent in parents:
-            parent[key] = self.right
+        for parent, place in places:
+            parent[place] = self.right
 
 
 def corrected(release: str, case: str, frozen: Any) -> Any:
@@ -71,7 +75,17 @@ METAL3_REINSTALL = (
     "does that, unless `--reinstall` is given."
 )
 
+HELD = "the node is held since a restore; review `bessemer cluster holds`, then run `bessemer cluster release`"
+
 STORED_OUTPUTS = [
+    Correction(
+        ("93a28b3b", "37c133d1", "2ab018ff"),
+        "level-6/restored/node-list.json",
+        (lambda node: HELD in node["status"].get("warnings", []), "status", "warnings", lambda text: text == HELD),
+        frozen=HELD,
+        right=HELD.replace("a restore", "a restore or an upgrade"),
+        reason="An upgrade after a crash can also hold a node.",
+    ),
     Correction(
         FIRST,
         "expected/node-list.json",
