@@ -51,6 +51,18 @@ def compare(cluster: Cluster, expected: Path) -> list[str]:
     ]
 
 
+def compare_with_newest_revisions(cluster: Cluster) -> list[str]:
+    """Lists how each node differs from `node show --at` its newest revision. No conductor may be running."""
+    problems = []
+    # Other subjects, such as conductors, also affect how a node is shown.
+    revision = chain_tip(cluster).partition("@")[2]
+    for node in cluster.json("node", "list"):
+        name = node["metadata"]["name"]
+        past = cluster.json("node", "show", name, "--at", revision)
+        problems += regressions(node, past, name) + regressions(past, node, f"{name}@{revision}")
+    return problems
+
+
 def chain_tip(cluster: Cluster) -> str:
     """Verifies the event chain and returns its tip as HASH@REVISION."""
     return cluster.cli("event", "verify").split()[-1]
