@@ -24,8 +24,18 @@ from .stored_data import AVAILABLE, WRONG_IMAGE
 # The nodes that each release enrolls, by the options that they get.
 KINDS = {"kept rebuilt failed cleaned spare held": "", "leased re-leased returned": "--owner green --lessee red"}
 
+# These record no serial number for a simulated disk. One that appeared later would be another disk's.
+WITHOUT_SERIALS = ("0695960", "a985217")
+
 
 class Sample(level_7.Sample):
+    has_serials = True
+
+    def insert_disk(self, node: str, bay: str, content: bytes = b"", serial: str = "") -> None:
+        super().insert_disk(node, bay, content, serial)
+        if not self.has_serials:
+            (self.cluster.machine_of(node) / f"{bay}.img.udev").unlink()
+
     def work(self, number: int) -> None:
         def named(kinds: str) -> str:
             return " ".join(f"{kind}-{number}" for kind in kinds.split())
@@ -67,6 +77,7 @@ def generate(programs: Mapping[str, Path], output: Path) -> None:
         for number, (release, directory) in enumerate(programs.items(), 1):
             print(f"  running {release}", flush=True)
             cluster.use(directory)
+            sample.has_serials = release not in WITHOUT_SERIALS
             cluster.start_members()
             cluster.start("image-cache")
             cluster.start("conductor")
